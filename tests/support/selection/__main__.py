@@ -26,19 +26,24 @@ def main() -> int:
     )
     task = parser.add_mutually_exclusive_group()
     task.add_argument("--share", nargs="?", const="HEAD", metavar="COMMIT", help="print its share")
-    task.add_argument("--seconds", type=float, help="the share, and affected variants that fit")
+    task.add_argument("--seconds", type=float, help="print other affected variants that fit")
+    task.add_argument("--number", action="store_true", help="print the number of the share")
     task.add_argument("--report", type=Path, help="check this file of $TEST_RESULTS")
     given = parser.parse_args()
     catalog = Catalog.read(ROOT)
     turn = find_turn(ROOT, given.share or "HEAD") if given.turn is None else given.turn
     share, count = list_share(catalog, turn), len(catalog.shares)
+    number = (turn - 1) % count + 1
+    if given.number:
+        write_lines([str(number)])
+        return 0
     if given.share or given.report:
         sys.stderr.write(
-            f"Share {(turn - 1) % count + 1} of {count} has {len(share)} of {len(catalog.seconds)}"
+            f"Share {number} of {count} has {len(share)} of {len(catalog.seconds)}"
             f" variants, with a cost of {sum(catalog.seconds[one] for one in share)} s.\n"
         )
     if given.share:
-        write_lines(choose(catalog.seconds, share, {}, 0))
+        write_lines(sorted(share, key=lambda one: -catalog.seconds[one]))
         return 0
     base = given.base or find_base(ROOT)
     affected = find_affected(ROOT, catalog, list_changes(ROOT, base))

@@ -36,12 +36,11 @@ def list_share(catalog: Catalog, turn: int) -> list[str]:
 def choose(
     seconds: Mapping[str, int], share: list[str], distances: Mapping[str, int], budget: float
 ) -> list[str]:
-    """Return the whole share, and the nearest affected variants that still fit into the budget.
+    """Return the nearest affected variants outside the share that fit into the budget.
 
     The longest come first, so that no worker is left alone at the end.
     """
-    chosen = list(share)
-    budget -= sum(seconds[one] for one in share)
+    chosen = []
     for variant in sorted(distances, key=distances.__getitem__):
         if variant not in share and not variant.startswith(_ON_NODE) and seconds[variant] <= budget:
             budget -= seconds[variant]

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from support.selection.catalog import Catalog, find_path
+from support.selection.plan import list_share
 from support.tiers import find_tier
 
 # removed from the environment, so that neither xdist workers nor nested test runs write to it
@@ -18,6 +19,7 @@ _deselected: list[str] = []
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--no-variants", action="store_true", help="omit tests/variants.toml")
+    parser.addoption("--share", type=int, metavar="N", help="with --no-variants: keep this share")
     parser.addoption("--variants", metavar="'PATTERN...'", help="run only these, in this order")
 
 
@@ -38,6 +40,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         variants = {
             one: None if _is_fast(one) else catalog.find_variant(one.nodeid) for one in items
         }
+        if config.option.share is not None:
+            share = list_share(catalog, config.option.share)
+            variants |= {item: None for item in items if variants[item] in share}
         omitted = [item for item in items if variants[item] not in wanted]
         config.hook.pytest_deselected(items=omitted)
         config.stash[_OMITTED] = bool(omitted)

@@ -35,7 +35,7 @@ SECONDS = {"a": 10, "b": 10, "c": 10, "d": 10, "long": 35}
 SLOW = "from pytest import mark\nslow = mark.slow\n@slow\n"
 TOY = {
     "tests/guarantees.toml": '"It is safe" = ["tests/test_a.py::test_safe"]',
-    "tests/variants.toml": 'shares = [["tests/"]]\n'
+    "tests/variants.toml": 'shares = [["tests/test_a.py"], ["tests/"]]\n'
     '[seconds]\n"tests/test_a.py" = 1\n"tests/test_b.py*[x]" = 1\n[needs]',
     "tests/test_a.py": f"{SLOW}def test_safe(): pass\n@slow\ndef test_other(): pass\n"
     "def test_fast(): pass",
@@ -139,10 +139,10 @@ def test_a_change_to_the_changelog_selects_nothing(graph):
 
 
 @pytest.mark.parametrize(
-    ("budget", "added"), [(-600, ""), (54, ""), (55, "d"), (65, "db"), (1000, "db")]
+    ("budget", "added"), [(-600, ""), (9, ""), (10, "d"), (20, "db"), (1000, "db")]
 )
-def test_the_share_always_runs_and_the_nearest_variants_fill_the_budget(budget, added):
-    assert choose(SECONDS, ["a", "long"], {"a": 0, "b": 3, "d": 1}, budget) == ["long", "a", *added]
+def test_the_nearest_variants_outside_the_share_fill_the_budget(budget, added):
+    assert choose(SECONDS, ["a", "long"], {"a": 0, "b": 3, "d": 1}, budget) == [*added]
 
 
 def test_six_runs_cover_all_variants_in_similar_shares():
@@ -164,7 +164,7 @@ def test_variants_with_the_same_costly_set_up_run_together(set_up):
 
 def test_no_run_has_two_installations_on_the_node():
     for share in SHARES:
-        chosen = choose(CATALOG.seconds, share, dict.fromkeys(CATALOG.seconds, 0), 10**6)
+        chosen = share + choose(CATALOG.seconds, share, dict.fromkeys(CATALOG.seconds, 0), 10**6)
         assert len(set(re.findall("e2e/test_backends|e2e/test_stack|stand_ins", str(chosen)))) <= 1
 
 
@@ -211,6 +211,14 @@ def test_a_guarantee_runs_although_its_variant_is_omitted(tmp_path):
     ran = {"tests/test_a.py::test_safe", "tests/test_a.py::test_fast", "tests/test_b.py::test_b[y]"}
     outcomes = read_outcomes(tmp_path / "results")
     assert {test for test, outcome in outcomes.items() if outcome == "passed"} == ran
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("turn", "omitted"), [(1, "tests/test_b.py*[x]"), (2, "tests/test_a.py")], ids=["1", "2"]
+)
+def test_a_share_runs_together_with_the_other_tests(tmp_path, turn, omitted):
+    assert run_toy(tmp_path, ["--no-variants", f"--share={turn}"]) == [omitted]
 
 
 @pytest.mark.slow
