@@ -660,9 +660,9 @@ spec:
                           properties:
                             source:
                               description: 'Path or URL of a labelled table. Default: the project''s source
-                                if the deployment has `retraining`, or else the inputs of `recording`.
-                                Without any of them, only a result of `sluice rollout backtest` counts,
-                                also if it arrives in a later step.'
+                                under `retraining` or the inputs of `recording`, whichever has more usable
+                                labels. Without any of them, only a result of `sluice rollout backtest`
+                                counts, also if it arrives in a later step.'
                               type: string
                               maxLength: 2048
                               minLength: 1

@@ -184,6 +184,13 @@ def test_a_better_model_is_promoted_despite_faults(stack, deployment, better, us
     assert client.label(result.request_id, rows.benign).new == len(rows)
 
 
+def test_models_from_pods_and_jobs_are_in_the_registry(better, narrow) -> None:
+    found = versions(MODEL)
+    assert len(found) == 3
+    assert all(one["source"].startswith("s3://mlflow/") for one in found)
+    assert left_behind() == []
+
+
 @pytest.mark.extended
 def test_a_regression_is_tuned_in_parallel_pods_with_a_custom_function(stack, trainer):
     home = trainer.folder / "searched"
@@ -209,28 +216,21 @@ def test_a_regression_is_tuned_in_parallel_pods_with_a_custom_function(stack, tr
     assert told["metrics"]["r2"] > 0.99
 
 
-class TestUpgrade:
-    def test_a_model_that_fails_requests_is_rolled_back_during_an_upgrade(
-        self, stack, deployment, narrow, users
-    ) -> None:
-        stable = deployment.status()["stable"]["name"]
-        with stack.timed("a bad model is taken back"):
-            deployment.apply(narrow)
-            candidate = deployment.await_phase("Progressing", narrow)["candidate"]["name"]
-            stack.install("--set", "operator.settings.logLevel=DEBUG")
-            status = deployment.await_phase("RolledBack", narrow)
-        assert status["stable"]["name"] == stable
-        assert "errors" in status["history"][-1]["cause"]
-        last = answers_after(users, stable, more=60)
-        assert last[candidate] > 0
-        assert answers_after(users, stable, more=200)[candidate] == last[candidate]
-        stack.await_ready()
-
-    def test_models_from_pods_and_jobs_are_in_the_registry(self, better, narrow) -> None:
-        found = versions(MODEL)
-        assert len(found) == 3
-        assert all(one["source"].startswith("s3://mlflow/") for one in found)
-        assert left_behind() == []
+def test_a_model_that_fails_requests_is_rolled_back_during_an_upgrade(
+    stack, deployment, narrow, users
+) -> None:
+    stable = deployment.status()["stable"]["name"]
+    with stack.timed("a bad model is taken back"):
+        deployment.apply(narrow)
+        candidate = deployment.await_phase("Progressing", narrow)["candidate"]["name"]
+        stack.install("--set", "operator.settings.logLevel=DEBUG")
+        status = deployment.await_phase("RolledBack", narrow)
+    assert status["stable"]["name"] == stable
+    assert "errors" in status["history"][-1]["cause"]
+    last = answers_after(users, stable, more=60)
+    assert last[candidate] > 0
+    assert answers_after(users, stable, more=200)[candidate] == last[candidate]
+    stack.await_ready()
 
 
 def test_the_doctor_names_what_is_missing(stack) -> None:
@@ -404,22 +404,19 @@ def test_a_release_with_serving_models_is_not_uninstalled(stack, deployment) -> 
     assert stack.get("deployment", "sluice-operator")["status"]["readyReplicas"]
 
 
-class TestUpgradeByReinstalling:
-    """Continues `TestUpgrade`, and belongs to the same variant."""
-
-    def test_an_uninstall_keeps_the_data_and_a_new_release_resumes_with_it(
-        self, stack, deployment, narrow
-    ) -> None:
-        before, stable = claims(), deployment.status()["stable"]["name"]
-        stack.helm("uninstall", "sluice", "--no-hooks", "--wait")
-        assert claims() == before
-        assert deployment.status()["stable"]["name"] == stable
-        with stack.timed("installed again"):
-            stack.install()
-            stack.await_ready()
-        assert len(versions(MODEL)) == 3
-        assert deployment.await_phase("RolledBack", narrow)["stable"]["name"] == stable
-        users = Users(stack=stack, plan=Plan(model=MODEL))
-        users.start()
-        eventually(lambda: answered(users)[stable] > 100, within=120, every=1.0)
-        users.stop()
+def test_an_uninstall_keeps_the_data_and_a_new_release_resumes_with_it(
+    stack, deployment, narrow
+) -> None:
+    before, stable = claims(), deployment.status()["stable"]["name"]
+    stack.helm("uninstall", "sluice", "--no-hooks", "--wait")
+    assert claims() == before
+    assert deployment.status()["stable"]["name"] == stable
+    with stack.timed("installed again"):
+        stack.install()
+        stack.await_ready()
+    assert len(versions(MODEL)) == 3
+    assert deployment.await_phase("RolledBack", narrow)["stable"]["name"] == stable
+    users = Users(stack=stack, plan=Plan(model=MODEL))
+    users.start()
+    eventually(lambda: answered(users)[stable] > 100, within=120, every=1.0)
+    users.stop()

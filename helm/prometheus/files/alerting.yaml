@@ -310,7 +310,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The ledger in {{ $labels.namespace }} cannot update its archive of predictions
-          description: Predictions and erasures wait in the database, which grows in the meantime. The ledger's log names the cause.
+          description: Files are missing or cannot be written. Erasures wait, and the database can grow in the meantime. The ledger's log names the cause.
           runbook_url: docs/operations/runbook.md#sluiceledgerarchivefails
       - alert: SluiceAuditCheckpointsStopped
         # The range covers a new Pod's start and its first attempt.

@@ -267,9 +267,9 @@ class BacktestStep(ApiModel):
     """Judges the candidate on past labels. Harm rolls it back, and Safe replaces new labels."""
 
     source: Annotated[str, Field(min_length=1, max_length=2048)] | None = None
-    """Path or URL of a labelled table. Default: the project's source if the deployment has
-    `retraining`, or else the inputs of `recording`. Without any of them, only a result of `sluice
-    rollout backtest` counts, also if it arrives in a later step.
+    """Path or URL of a labelled table. Default: the project's source under `retraining` or the
+    inputs of `recording`, whichever has more usable labels. Without any of them, only a result of
+    `sluice rollout backtest` counts, also if it arrives in a later step.
     """
     query: Annotated[str, Field(min_length=1, max_length=4096)] | None = None
     """Table name or SQL query, if `source` is a database."""
