@@ -19,9 +19,6 @@ ENVIRONMENTS := .venv $(OWN_LOCKS:%=%/.venv)
 PARTS ?= parts
 # `make test-integration BESIDE=` leaves this target to a caller that runs it at another time
 BESIDE ?= test-servers-beside
-# these need only CPU time and have no variants, so they belong to that target
-DEFERRED := tests/contracts/spark/test_views.py tests/properties/controller/test_storm.py \
-	tests/unit/components/draft/test_leakage.py
 
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench fuzz wheel docs oracles clean \
@@ -102,11 +99,10 @@ test-integration: ## Tier 2: the API server, Helm, PostgreSQL, Prometheus, MLflo
 
 test-servers-beside: environments
 	@$(TIMED) --buffered 'other types, serving runtimes and docs' $(SUBMAKE) type-others test-serving docs
-	@$(TIMED) --buffered 'deferred tests' $(PYTEST) --tier integration $(DEFERRED)
 
 test-servers: environments integration-programs
 	@# these tests wait for servers about half of the time, so there are more workers than cores
-	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6 $(DEFERRED:%=--ignore %)
+	$(PYTEST) --tier integration -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
 
 coverage: environments ## Print the branch coverage of each unit by the first tier
 	rm -rf build/coverage
