@@ -621,6 +621,10 @@ def test_with_two_gateways_drafts_have_two_replicas_and_one_gets_a_warning(train
         succeed(trained, f"rollout init {MODEL} -n shop {options}")
         assert load(file).spec.model.replicas == 2
     assert "drain" not in succeed(trained, apply).stderr
+    client = Client(kubeconfig=trained.api.write_kubeconfig(), namespace=NAMESPACE)
+    client.deploy(f"models:/{MODEL}/1", name="python")
+    spec = trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, "python")["spec"]
+    assert spec["model"]["replicas"] == 2
 
 
 def test_rollout_init_stores_the_sample_of_a_server_in_the_cluster(trained, registry, tmp_path):
