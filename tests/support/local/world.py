@@ -257,9 +257,9 @@ def text_of(file: Path) -> str:
 
 
 def is_alive(pid: int) -> bool:
-    """A zombie is not alive, it only has not been waited for."""
-    stat = text_of(Path(f"/proc/{pid}/stat"))
-    return bool(stat) and stat.rpartition(")")[2].split()[0] != "Z"
+    """A zombie is not alive, unless its other threads are still exiting and hold its sockets."""
+    fields = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    return bool(fields) and (fields[0] != "Z" or int(fields[17]) > 1)  # state and num_threads
 
 
 @contextmanager

@@ -611,6 +611,7 @@ def test_with_two_gateways_drafts_have_two_replicas_and_one_gets_a_warning(train
     succeed(trained, f"rollout init {MODEL} -n shop")
     assert load(file).spec.model.replicas is None
     assert "drain" not in succeed(trained, apply).stderr
+    trained.api.objects.delete(DEPLOYMENT, NAMESPACE, "sluice-gateway")
     trained.api.add([build_gateway(replicas=2)], NAMESPACE)
     assert "set spec.model.replicas to 2" in succeed(trained, apply).stderr
     for options in (
