@@ -4,6 +4,7 @@ import numpy as np
 import polars as pl
 import pytest
 import sluice
+from sluice.services.tables.frames import to_frame
 from support.compare import build_rows
 
 ROWS = build_rows()
@@ -31,3 +32,13 @@ def test_other_containers_give_the_result_of_a_dataframe():
 def test_series_whose_indexes_disagree_are_rejected(options):
     with pytest.raises(sluice.InvalidInputError, match="different order"):
         compare(**options)
+
+
+def test_wide_integers_of_polars_keep_their_values():
+    stores = pl.Series([10**20 + one for one in ROWS.store.tolist()], dtype=pl.Int128)
+    frame = pl.from_pandas(ROWS).with_columns(pl.col("y").cast(pl.Int128), store=stores)
+    expected = compare(ROWS.assign(store=list(map(str, stores))), group="store").to_dict()
+
+    assert compare(frame, group="store").to_dict() == expected
+    assert compare(label=frame["y"], group=stores).to_dict() == expected
+    assert to_frame(frame.lazy()).loc[0, ["y", "store"]].tolist() == [ROWS.y[0], str(stores[0])]

@@ -23,7 +23,7 @@ from sluice.errors import InvalidInputError
 from sluice.services.compare.column import Column, count_separators
 from sluice.services.compare.files import are_text, list_files, locate_line, read_files
 from sluice.services.compare.options import NUMERIC
-from sluice.services.tables.frames import decode_column, is_table
+from sluice.services.tables.frames import decode_column, is_table, narrow_integers, to_arrow_table
 
 _SHARED_ROWS: Final = 0.5
 """Two indexes with this share of common values are taken to identify the same rows."""
@@ -39,7 +39,7 @@ def name_segments(given: Any) -> dict[str, Any]:
     if isinstance(given, Mapping | pd.DataFrame):
         return {str(name): values for name, values in given.items()}
     if is_table(given):
-        table = _to_table(given)
+        table = to_arrow_table(given)
         return dict(zip(table.column_names, table.columns, strict=True))
     names = [given] if isinstance(given, str) else () if given is None else given
     if isinstance(names, list | tuple) and all(isinstance(one, str) for one in names):
@@ -75,7 +75,7 @@ def read_columns(
             in_text = [key for key, (_, one) in given.items() if isinstance(one, str)]
     else:
         if is_table(data) and not isinstance(data, pd.DataFrame):
-            data = _to_table(data, names)
+            data = to_arrow_table(data, names)
         named = {name: _to_cells(name, _select(data, name)) for name in names}
     selected = [data[name] for name in names] if isinstance(data, Mapping) else [data]
     _require_same_order([*selected, *(one for _, one in given.values())])
@@ -88,16 +88,6 @@ def read_columns(
     _require_rows(columns.values())
     found = count_separators(columns[key] for key in in_text if key in {*NUMERIC, "weight"})
     return columns | {key: replace(columns[key], table_numbers=found) for key in in_text}
-
-
-def _to_table(data: Any, names: Sequence[str] = ()) -> pa.Table:
-    """Convert a Polars or Arrow table. Of Polars, only the named columns are computed."""
-    if hasattr(data, "lazy"):
-        data = data.lazy()
-        if names and set(names) <= set(data.collect_schema().names()):
-            data = data.select(names)
-        data = data.collect()
-    return pa.table(data)
 
 
 def _locate_row(row: int) -> str:
@@ -157,12 +147,14 @@ def _to_cells(name: str, values: Any) -> pa.ChunkedArray:
             code="InvalidValue",
         )
     if not isinstance(values, pa.Array | pa.ChunkedArray):
-        values = values.to_arrow() if hasattr(values, "to_arrow") else _to_arrow(values)
+        values = _to_arrow(values)
     cells = values if isinstance(values, pa.ChunkedArray) else pa.chunked_array([values])
     return clean_text(_simplify(name, cells), ())
 
 
 def _to_arrow(values: Any) -> Any:
+    if hasattr(values, "to_arrow"):
+        return narrow_integers(values).to_arrow()
     if not isinstance(values, pd.Series | pd.Index | pd.api.extensions.ExtensionArray | np.ndarray):
         values = np.asarray(values) if hasattr(values, "__array__") else list(values)
     kind = getattr(values, "dtype", None)

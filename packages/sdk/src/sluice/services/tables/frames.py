@@ -92,8 +92,26 @@ def _advise_conversion(value: object) -> str:
     return "convert it with `pandas.DataFrame(...)`"
 
 
+def to_arrow_table(table: Any, names: Sequence[str] = ()) -> pa.Table:
+    """Convert a Polars or Arrow table. If Polars has all the `names`, only those are computed."""
+    if not hasattr(table, "lazy"):
+        return pa.table(table)
+    query = table.lazy()
+    has_names = names and set(names) <= set(query.collect_schema().names())
+    frame = (query.select(names) if has_names else query).collect()
+    return pa.table(frame.with_columns(map(narrow_integers, frame.get_columns())))
+
+
+def narrow_integers(series: Any) -> Any:
+    """Return a Polars series without 128-bit integers, which Arrow lacks. Long IDs become text."""
+    if str(series.dtype) not in {"Int128", "UInt128"}:
+        return series
+    narrow = series.cast(int, strict=False)
+    return narrow if narrow.null_count() == series.null_count() else series.cast(str)
+
+
 def _read_arrow(table: Any, argument: str) -> pd.DataFrame:
-    whole = pa.table(table.collect() if hasattr(table, "collect") else table)
+    whole = to_arrow_table(table)
     _name_columns(whole.column_names, argument)
     decoded = [decode_column(column) for column in whole.columns]
     plain = pa.table(decoded, names=whole.column_names, metadata=whole.schema.metadata)
