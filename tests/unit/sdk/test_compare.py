@@ -368,3 +368,15 @@ def test_a_mistyped_url_does_not_show_its_password(tmp_path, start):
         with pytest.raises(sluice.SluiceError, match=r"db\.example") as caught:
             read(f"{start}:S3cr3tPw@db.example:5432/shop")
         assert "S3cr3tPw" not in str(caught.value)
+
+
+def test_a_loss_of_recall_has_no_bound_above_all_of_it():
+    rng = np.random.default_rng(0)
+    day, y = rng.integers(8, size=400), rng.integers(2, size=400)
+    right = {"stable": 0.75, "candidate": 0.45 + 0.55 * np.sort(rng.random(8))[day]}
+    models = {name: np.where(rng.random(400) < one, y, 1 - y) for name, one in right.items()}
+
+    found = sluice.compare(label=y, time=day, objective="detect", **models)
+
+    assert found.gates[0].high is None
+    assert "proven to be below" not in found.message

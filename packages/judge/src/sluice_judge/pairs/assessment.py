@@ -73,6 +73,7 @@ def assess(test: GateHypotheses, evidence: Evidence) -> Assessment:
     gains = {float(measure.build_gain(test, sample, one).sums(sample.losses)[0]) for one in (0, 1)}
     if not measure.by_class and len(gains) > 1:
         low, high = measure.find_bounds(test, sample)
+        high = high if high is not None and high < measure.whole_loss else None
         loss, is_late = evidence.paired.loss, evidence.paired.concern is Concern.PERIOD_LOSS
         is_notable = is_late or (loss <= test.tolerance and not measure.subtracts_values)
         worst = Periods(test, usable).find_worst(is_late=is_late) if is_notable else None

@@ -46,6 +46,7 @@ class Accuracy(Measure):
     """A wrong class loses 1. The margin is a difference."""
 
     deciding_rows = ReviewRows.DISAGREEMENTS
+    whole_loss = 1.0
 
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:

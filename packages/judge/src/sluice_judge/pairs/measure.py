@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import starmap
-from math import log
+from math import inf, log
 from typing import ClassVar, NamedTuple
 
 import numpy as np
@@ -138,6 +138,8 @@ class Measure(ABC):
     subtracts_values: ClassVar[bool] = False
     """Whether the gain measures the losses from the mean of the values."""
     highest: ClassVar[float | None] = None
+    whole_loss: ClassVar[float] = inf
+    """The most that a candidate can lose, in the unit of the margin."""
     deciding_rows: ClassVar[ReviewRows] = ReviewRows.RANDOM
     """No label of any other row can count against the candidate."""
 

@@ -147,6 +147,7 @@ class WeightedAccuracy(WeightedLoss):
     """A row loses 1, minus its weight if it is right. The mean is the share of weight missed."""
 
     _of_stable = Gain(-1.0, 0.0, 1.0)
+    whole_loss = 1.0
 
     @override
     def _weigh(self, losses: FloatArray, weights: FloatArray | float) -> FloatArray:
