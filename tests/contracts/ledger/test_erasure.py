@@ -10,7 +10,7 @@ import pytest
 from sluice_ledger.batch import digest_user, sha256_digest
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.erasure import ErasureList
-from sluice_ledger.errors import LedgerError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import MaturityQuery, PairQuery
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -116,6 +116,27 @@ def test_a_copy_of_the_list_erases_the_subjects_again(ledger):
 
     assert (counts["subjects"], counts["predictions"], list_requests(ledger)) == (1, 4, {"of-bob"})
     assert (ledger.read_erasures(), ledger.apply_erasures(copy).counts) == (copy, {})
+
+
+def test_a_long_list_is_applied_in_short_transactions_and_resumes_after_a_failure(tmp_path):
+    path, users = tmp_path / "ledger.db", [f"user-{number}" for number in range(100)]
+    with SqliteLedger(path) as ledger, closing(sqlite3.connect(path)) as database:
+        ledger.append_predictions(answered(one, subject=digest_user(one)) for one in users)
+        ledger.append_served([served(f"anonymous-{one}", keys=[one]) for one in users])
+        ledger.erase_subjects(["earlier"])
+        copy = ErasureList.of(["earlier", *users], *ledger.read_erasures().digests)
+        database.execute("""
+            CREATE TRIGGER failure BEFORE DELETE ON prediction
+            WHEN (SELECT COUNT(*) FROM prediction) = 1 BEGIN SELECT RAISE(ABORT, 'failed'); END
+        """)
+
+        with pytest.raises(StoreError, match="failed"):
+            ledger.apply_erasures(copy)
+        assert 0 < len(ledger.read_predictions("churn", 0).predictions) < len(users) / 2
+        database.execute("DROP TRIGGER failure")
+        ledger.apply_erasures(copy)
+
+        assert (list_requests(ledger), ledger.read_erasures()) == (set(), copy)
 
 
 def test_a_purged_file_has_no_trace_of_the_subject(tmp_path):

@@ -1,11 +1,16 @@
 """`sluice erase` and the fills after it, in each kind of store."""
 
 import json
+import sqlite3
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import pytest
 import sluice as api
 from sluice_features.online import STORE_VARIABLE, open_store
 from sluice_features.online.backend import FILL_PREFIX, STATUS
+from sluice_features.online.sqlite import SqliteBackend
 from support.cli.command_line import sluice
 from support.eventually import eventually
 from support.features.projects import write_project
@@ -117,3 +122,27 @@ def test_a_purge_removes_the_copies_of_keys_that_sqlite_has_moved_between_pages(
         store.backend.purge()
         content = b"".join(one.read_bytes() for one in tmp_path.iterdir())
     assert [one for one in keys if one in content] == keys[1::2]
+
+
+def test_an_erasure_that_waits_for_a_reader_of_the_file_does_not_block_writers(tmp_path):
+    file, seconds = tmp_path / "features.db", []
+    with (
+        closing(SqliteBackend(file, 10)) as eraser,
+        closing(SqliteBackend(file, 10)) as writer,
+        ThreadPoolExecutor() as pool,
+    ):
+        eraser.put("table", [b"erased"], [b"v"])
+
+        def write():
+            began = time.monotonic()
+            writer.put("table", [b"%d" % len(seconds)], [b"v"])
+            seconds.append(time.monotonic() - began)
+            return len(seconds) == 10
+
+        with closing(sqlite3.connect(file)) as reader:
+            reader.executescript("BEGIN; SELECT * FROM entries")
+            erasing = pool.submit(lambda: (eraser.delete("table", [b"erased"]), eraser.purge()))
+            eventually(write, within=60)
+        erasing.result()
+
+    assert max(seconds) < 5

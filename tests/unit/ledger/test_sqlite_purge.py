@@ -10,19 +10,39 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
+from sluice_base import sqlite_scrub
 from sluice_ledger.errors import StoreError
-from sluice_ledger.sqlite import scrub
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.eventually import eventually
 from support.ledger.rows import answered
 
 SHORT_STEPS = """
 import itertools, pathlib, signal, sys, time
-from sluice_ledger.sqlite import scrub
+from sluice_base import sqlite_scrub as scrub
 signal.alarm(30)
 time.monotonic = itertools.count().__next__
 scrub.STEP_SECONDS, scrub.PAUSE_SECONDS = 40, 0.002
 scrub.scrub(pathlib.Path(sys.argv[1]), 100_000)
+"""
+CHECKPOINTS = """
+import os, pathlib, sqlite3, struct, sys
+from sluice_base import sqlite_scrub
+connections, connect = [], sqlite3.connect
+index = os.open(f"{sys.argv[1]}-shm", os.O_RDONLY)
+
+def report(statement):
+    if "wal_checkpoint" in statement:
+        frames, copied = struct.unpack("=16xI76xI", os.pread(index, 100, 0))
+        is_guarded = copied < frames or any(one.in_transaction for one in connections)
+        print("guarded" if is_guarded else "exposed")
+
+def trace(*arguments, **options):
+    connections.append(connect(*arguments, **options))
+    connections[-1].set_trace_callback(report)
+    return connections[-1]
+
+sqlite3.connect = trace
+sqlite_scrub.scrub(pathlib.Path(sys.argv[1]), 10)
 """
 
 
@@ -67,7 +87,7 @@ def test_deleted_bytes_are_overwritten_and_all_rows_stay(tmp_path, size, vacuum)
         rows = list(connection.iterdump())
         assert count_traces(file)
 
-        subprocess.run([sys.executable, "-IS", scrub.__file__, file, "10"], check=True)
+        sqlite_scrub.purge(file, 10)
 
         assert count_traces(file) == 0
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
@@ -89,6 +109,16 @@ def test_a_writer_between_the_steps_loses_no_row_and_restores_no_trace(tmp_path)
         assert (process.returncode, count_traces(file)) == (0, 0)
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         assert connection.execute("SELECT COUNT(*) FROM note").fetchone() == (rows + added,)
+
+
+def test_no_checkpoint_starts_while_a_writer_could_restart_the_log(tmp_path):
+    """That race corrupts the file before SQLite 3.51.3, and is too rare to reproduce."""
+    with connect(file := tmp_path / "file.db") as connection:
+        write_leftovers(connection, "PRAGMA page_size = 4096")
+
+        printed = subprocess.check_output([sys.executable, "-c", CHECKPOINTS, file], text=True)
+
+    assert set(printed.split()) == {"guarded"}
 
 
 def test_a_purge_that_waits_for_a_reader_does_not_block_writers(tmp_path):

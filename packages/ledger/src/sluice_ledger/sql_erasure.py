@@ -3,10 +3,11 @@
 
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import fields
-from typing import ClassVar
+from itertools import islice
+from typing import Any, ClassVar, TypeVar
 
 from sluice_ledger.aggregate.commit_rows import RowKey
 from sluice_ledger.batch import ErasureResult
@@ -19,7 +20,7 @@ from sluice_ledger.erasure import (
 )
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.snapshot import Execute
-from sluice_ledger.subject_index import SubjectIndex
+from sluice_ledger.subject_index import ALL_SERVED, SubjectIndex
 from sluice_ledger.subject_keys import add_key, load_keys
 
 _LIST = "SELECT fingerprint, subject FROM erased_subject"
@@ -32,8 +33,11 @@ INSERT INTO subject_entity SELECT value FROM {elements} WHERE true ON CONFLICT D
 """
 _ERASED_AT_ONCE = 20
 """The subjects of one transaction, which blocks other writers."""
+_SERVED_AT_ONCE = 2000
+_UNKEYED = f"SELECT DISTINCT subject FROM {{}} WHERE length(subject) > {KEYED_BYTES}"
 _REMOVE = "DELETE FROM erased_subject WHERE subject {digests} RETURNING subject"
 _VISITS = "DELETE FROM visit WHERE subject {digests} RETURNING subject"
+Item = TypeVar("Item")
 
 
 class _DryRunError(Exception):
@@ -45,6 +49,8 @@ class SqlErasure(ABC):
 
     _LINKS_UNKEYED: ClassVar[bool]
     """Whether the versions with unkeyed digests linked them to requests."""
+    _LINKS: ClassVar[Collection[str]]
+    """The tables of `SubjectDialect.links`."""
     _name: str
     _secrets: Sequence[str] = ()
 
@@ -80,20 +86,22 @@ class SqlErasure(ABC):
 
     def apply_erasures(self, erasures: ErasureList) -> ErasureReport:
         """See `ErasureStore.apply_erasures`."""
+        with self._begin_read() as execute:
+            own = frozenset(digest for _, digest in execute(_LIST, {}))
+        new = ErasureList({key: digests - own for key, digests in erasures.digests.items()})
         with self._begin_subjects() as index:
             index.run(_ADD_ENTITY_KEYS, erasures.entity_keys)
-            own = frozenset(digest for _, digest in index.execute(_LIST, {}))
-            new = ErasureList({key: digests - own for key, digests in erasures.digests.items()})
-            if not new:
-                return ErasureReport()
-            for key in new.digests:
+            for key in new.digests if new else ():
                 add_key(index.execute, key, is_stored=True)
-            _add_to_list(index, new)
-            stored = {one for digests in new.digests.values() for one in digests}
-            stored |= set(filter(new.has_digest, _list_unkeyed(index)))
-            counts, _ = _erase_stored(index, stored)
-            counts["served_rows"] += _erase_served(index, None, new.has_digest)[0]
-        return ErasureReport(counts=dict(+counts, subjects=len(new)))
+        counts = Counter(subjects=len(new))
+        for key, digests in new.digests.items():
+            for part in _split(digests, _ERASED_AT_ONCE):
+                with self._begin_subjects() as index:
+                    _add_to_list(index, ErasureList({key: part}))
+                    counts += _erase_stored(index, set(part))[0]
+        if erasures:  # not only the new subjects, because an earlier call may have ended here
+            counts += self._erase_unkeyed(erasures)
+        return ErasureReport(counts=dict(+counts))
 
     def allow_subjects(self, subjects: Sequence[str]) -> ErasureReport:
         """See `ErasureStore.allow_subjects`."""
@@ -101,6 +109,21 @@ class SqlErasure(ABC):
             stored = [_list_stored(index, one) for one in subjects]
             gone = {digest for (digest,) in index.run(_REMOVE, set().union(*stored))}
         return ErasureReport(listed=_find_positions(stored, gone))
+
+    def _erase_unkeyed(self, erasures: ErasureList) -> Counter[str]:
+        """Delete the records with unkeyed digests. Finding them needs a scan, but no lock."""
+        with self._begin_read() as execute:
+            tables = (*self._LINKS, "visit")
+            stored = {one for table in tables for (one,) in execute(_UNKEYED.format(table), {})}
+            served = execute(ALL_SERVED, {})
+        counts = Counter[str]()
+        for part in _split(filter(erasures.has_digest, stored), _ERASED_AT_ONCE):
+            with self._begin_subjects() as index:
+                counts += _erase_stored(index, set(part))[0]
+        for rows in _split(_match_served(served, erasures.has_digest)[0], _SERVED_AT_ONCE):
+            with self._begin_subjects() as index:
+                counts["served_rows"] += len(index.delete("served_row", rows))
+        return counts
 
     def _erase_named(self, index: SubjectIndex, subjects: Sequence[str]) -> ErasureReport:
         stored = [_list_stored(index, one) for one in subjects]
@@ -111,8 +134,8 @@ class SqlErasure(ABC):
         counts, found = _erase_stored(index, set().union(*stored))
         unlinked = () if self._LINKS_UNKEYED else [one for one in found if len(one) > KEYED_BYTES]
         entities = {digest[:KEYED_BYTES]: digest for digest, _ in map(list_spellings, subjects)}
-        served, matched = _erase_served(index, entities, entities.__contains__)
-        counts["served_rows"] += served
+        served, matched = _match_served(index.list_served(entities), entities.__contains__)
+        counts["served_rows"] += len(index.delete("served_row", served))
         return ErasureReport(
             counts=dict(+counts),
             found=_find_positions(stored, found | {entities[one] for one in matched}),
@@ -166,10 +189,10 @@ def _add_to_list(index: SubjectIndex, erasures: ErasureList) -> None:
         index.run(_ADD, digests, fingerprint=name_key(key))
 
 
-def _list_unkeyed(index: SubjectIndex) -> set[bytes]:
-    query = f"SELECT DISTINCT subject FROM {{}} WHERE length(subject) > {KEYED_BYTES}"
-    tables = (*index.DIALECT.links, "visit")
-    return {one for table in tables for (one,) in index.execute(query.format(table), {})}
+def _split(items: Iterable[Item], size: int) -> Iterator[frozenset[Item]]:
+    rest = iter(items)
+    while part := frozenset(islice(rest, size)):
+        yield part
 
 
 def _erase_stored(index: SubjectIndex, digests: set[bytes]) -> tuple[Counter[str], set[bytes]]:
@@ -191,13 +214,13 @@ def _erase_stored(index: SubjectIndex, digests: set[bytes]) -> tuple[Counter[str
     return counts, {one[0] for one in (*links, *visits, *named)}
 
 
-def _erase_served(
-    index: SubjectIndex, entities: Collection[bytes] | None, is_erased: Callable[[bytes], bool]
-) -> tuple[int, set[bytes]]:
-    """Delete served features by entity key. Return their number, and the entities that had any."""
+def _match_served(
+    served: Iterable[Sequence[Any]], is_erased: Callable[[bytes], bool]
+) -> tuple[set[RowKey], set[bytes]]:
+    """Return the rows of served features that have an erased entity, and those entities."""
     rows, matched = set(), set()
-    for request, row, names in index.list_served(entities):
+    for request, row, names in served:
         if own := set(filter(is_erased, map(bytes.fromhex, names.split()))):
             rows.add(RowKey(request, row))
             matched |= own
-    return len(index.delete("served_row", rows)), matched
+    return rows, matched

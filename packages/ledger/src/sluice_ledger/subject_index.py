@@ -35,6 +35,7 @@ from sluice_ledger.subject_keys import SubjectKeys, load_keys
 Answers = dict[RowKey, dict[str, Answer]]
 
 HAS_ARCHIVE = "EXISTS (SELECT 1 FROM archive_block) OR EXISTS (SELECT 1 FROM archive_file)"
+ALL_SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
 _ERASE_ARCHIVED = f"""
 INSERT INTO archive_erasure (hash) SELECT CAST(value AS bigint) FROM {{elements}}
 WHERE {HAS_ARCHIVE}
@@ -232,7 +233,7 @@ class SubjectIndex(ABC):
         """Return the labels and links of requests, for `InputIndex.add_labels` and `link`."""
 
     @abstractmethod
-    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
+    def list_served(self, entities: Collection[bytes]) -> Iterator[Sequence[Any]]:
         """Yield the request ID, row and entities of at least the served rows with any of these."""
 
     @abstractmethod

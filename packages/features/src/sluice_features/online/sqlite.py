@@ -3,12 +3,12 @@
 import contextlib
 import sqlite3
 import threading
-import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import repeat
 from pathlib import Path
 from typing import Any
 
+from sluice_base import sqlite_scrub
 from sluice_base.text import Text
 
 from sluice_features.online.backend import STATUS, Change
@@ -25,6 +25,8 @@ _SCHEMA = (
     "CREATE UNIQUE INDEX entries_by_field ON entries (owner, field)",
     f"PRAGMA application_id = {APPLICATION_ID}",
 )
+_EMPTY_LOG = "PRAGMA busy_timeout = 150; PRAGMA wal_checkpoint(TRUNCATE); PRAGMA busy_timeout = {}"
+"""It waits only briefly for readers, because it blocks writers meanwhile."""
 _IN_TABLE = "owner = (SELECT id FROM tables WHERE name = ?)"
 # ruff: noqa: S608 - the statements are built from constants and placeholders
 
@@ -54,12 +56,12 @@ class SqliteBackend:
             _put_fields(connection, table, fields, values)
 
     def delete(self, table: str, fields: Sequence[bytes]) -> int:
-        """Delete fields, and overwrite their content in the file and in its log."""
+        """Delete fields, and overwrite them in the file and its log unless a long read is open."""
         with self._write() as connection:
             deleted = _delete_fields(connection, table, fields)
         with self._transaction("") as reader:
             if reader:
-                reader.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
+                reader.executescript(_EMPTY_LOG.format(round(self._timeout * 1000)))
         return deleted
 
     def scan(self, table: str) -> Iterator[list[bytes]]:
@@ -114,16 +116,13 @@ class SqliteBackend:
         return True
 
     def purge(self) -> None:
-        """Rewrite the file and empty its log. Moving a field between pages can leave a copy."""
-        self._select("VACUUM")
-        deadline = time.monotonic() + self._timeout
-        while any(is_busy for is_busy, *_ in self._select("PRAGMA wal_checkpoint(TRUNCATE)")):
-            if time.monotonic() > deadline:
-                raise StoreUnavailableError(
-                    f"The online store {self.address} cannot empty its write-ahead log while "
-                    "another process has an open transaction. Try again once that has finished."
-                )
-            time.sleep(0.01)  # SQLite does not wait for another connection's checkpoint
+        """Overwrite unused bytes and empty the log. Moving a field can leave a copy of it."""
+        if not self._select("PRAGMA journal_mode = WAL"):
+            return
+        try:
+            sqlite_scrub.purge(self._path, self._timeout)
+        except sqlite3.Error as error:
+            raise self._explain(error) from error
 
     def find_risks(self) -> list[str]:
         """Return nothing, because SQLite never evicts rows."""

@@ -18,12 +18,11 @@ from sluice_ledger.postgres.lookup import parse_answer
 from sluice_ledger.postgres.request_index import RequestIndex
 from sluice_ledger.postgres.write import PostgresWriter
 from sluice_ledger.snapshot import Rows
-from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
+from sluice_ledger.subject_index import ALL_SERVED, Answers, SubjectDialect, SubjectIndex
 
 _ELEMENTS = "json_array_elements_text(CAST(:rows AS json))"
 _ANSWER = ("deployment", "prediction", "mirrored", "day", "tick", "confidence", "at", "seen")
-_SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
-_SERVED_OF = f"{_SERVED} AND string_to_array(entities, ' ') && ARRAY(SELECT * FROM {_ELEMENTS})"
+_SERVED_OF = f"{ALL_SERVED} AND string_to_array(entities, ' ') && ARRAY(SELECT * FROM {_ELEMENTS})"
 _COLUMNS = """
 ROWS FROM (
     json_array_elements_text(CAST(:subjects AS json)),
@@ -110,8 +109,8 @@ class PostgresSubjects(SubjectIndex):
         return self.run(_LABELS, stored, days=index.days), self.run(_LINKS, stored, days=index.days)
 
     @override
-    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
-        yield from self.execute(_SERVED, {}) if entities is None else self.run(_SERVED_OF, entities)
+    def list_served(self, entities: Collection[bytes]) -> Iterator[Sequence[Any]]:
+        yield from self.run(_SERVED_OF, entities)
 
     @override
     def _write_links(self, links: Collection[tuple[bytes, str, int]]) -> None:

@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
@@ -69,6 +69,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
     """A thread-safe `Ledger` in a PostgreSQL database."""
 
     _LINKS_UNKEYED: ClassVar[bool] = True
+    _LINKS: ClassVar[Collection[str]] = PostgresSubjects.DIALECT.links
     _FRAGMENTS: ClassVar[Mapping[str, str]] = PostgresSubjects.DIALECT.fragments
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_array_elements_text(CAST(:keys AS json)) AS asked (value)",

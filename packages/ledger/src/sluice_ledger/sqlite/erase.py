@@ -14,7 +14,7 @@ from sluice_ledger.snapshot import Rows
 from sluice_ledger.sqlite import lookup
 from sluice_ledger.sqlite.monitoring import run_statement
 from sluice_ledger.sqlite.write import SqliteWriter
-from sluice_ledger.subject_index import Answers, SubjectDialect, SubjectIndex
+from sluice_ledger.subject_index import ALL_SERVED, Answers, SubjectDialect, SubjectIndex
 from sluice_ledger.validation import MAX_ROW
 
 _LABELS = (
@@ -29,7 +29,6 @@ _SCOPES = " UNION ".join(
     for table in ("prediction", "block", "label")
 )
 _LINKS = "SELECT subject, request_id FROM subject WHERE request_id {texts}"
-_SERVED = "SELECT request_id, row_index, entities FROM served_row WHERE entities IS NOT NULL"
 
 
 class SqliteSubjects(SubjectIndex):
@@ -76,8 +75,8 @@ class SqliteSubjects(SubjectIndex):
         return self.run(_LABELS, requests), self.run(_LINKS, requests)
 
     @override
-    def list_served(self, entities: Collection[bytes] | None) -> Iterator[Sequence[Any]]:
-        return self._connection.execute(_SERVED)
+    def list_served(self, entities: Collection[bytes]) -> Iterator[Sequence[Any]]:
+        return self._connection.execute(ALL_SERVED)
 
     @override
     def _write_links(self, links: Collection[tuple[bytes, str, int]]) -> None:

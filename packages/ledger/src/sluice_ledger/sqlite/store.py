@@ -6,18 +6,17 @@ import json
 import os
 import shutil
 import sqlite3
-import subprocess
-import sys
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
 from datetime import timedelta
 from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import ClassVar
 
+from sluice_base import sqlite_scrub
 from typing_extensions import override
 
 from sluice_ledger.aggregate.aggregator import Aggregator
@@ -36,7 +35,7 @@ from sluice_ledger.recorded_inputs import InputBlock
 from sluice_ledger.records import (
     Target,
 )
-from sluice_ledger.sqlite import expiry, lookup, scrub
+from sluice_ledger.sqlite import expiry, lookup
 from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
 from sluice_ledger.sqlite.migration import create_tables, migrate
@@ -73,6 +72,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
     """A thread-safe `Ledger` in one SQLite file."""
 
     _LINKS_UNKEYED: ClassVar[bool] = False
+    _LINKS: ClassVar[Collection[str]] = SqliteSubjects.DIALECT.links
     _FRAGMENTS: ClassVar[Mapping[str, str]] = SqliteSubjects.DIALECT.fragments
     _KEY_DIALECT: ClassVar[KeyDialect] = KeyDialect(
         asked="json_each(:keys) AS asked",
@@ -234,18 +234,17 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
         Raises:
             StoreError: Deleted bytes may remain. A retry may help.
         """
-        command = [sys.executable, "-IS", scrub.__file__, str(self._path), str(BUSY_SECONDS)]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        if done.returncode == sqlite3.SQLITE_BUSY:
+        try:
+            sqlite_scrub.purge(self._path, BUSY_SECONDS)
+        except sqlite3.Error as error:
+            if _get_code(error) != sqlite3.SQLITE_BUSY:
+                raise self._store_error("overwrite deleted data", error) from error
             raise StoreError(
                 f"{self._path}: cannot empty the write-ahead log while another process has an open"
                 " transaction",
                 hint="try again once that has finished",
                 code="DatabaseFailed",
-            )
-        if done.returncode:
-            error = scrub.build_error(max(done.returncode, 0), done.stderr or "interrupted")
-            raise self._store_error("overwrite deleted data", error)
+            ) from error
 
     def count_free_bytes(self) -> int:
         """Return the size of the file's free pages, which new records reuse."""
@@ -335,8 +334,8 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
     @contextlib.contextmanager
     def _take_turn(self) -> Generator[sqlite3.Connection]:
         """Begin one of a series of writes. SQLite has no queue, so the series pauses for others."""
-        rest = self._released + scrub.PAUSE_SECONDS - time.monotonic()
-        if rest <= 0 or self._held_seconds > scrub.STEP_SECONDS:
+        rest = self._released + sqlite_scrub.PAUSE_SECONDS - time.monotonic()
+        if rest <= 0 or self._held_seconds > sqlite_scrub.STEP_SECONDS:
             self._held_seconds = 0.0
             time.sleep(max(rest, 0))
         began = time.monotonic()

@@ -6,16 +6,20 @@ remedy is `VACUUM`, which blocks writers until it has rewritten the whole file.
 Invariant: the file is changed only under the writer lock and after a complete checkpoint, so no one
 else writes to it. No byte in use changes, so neither a reader nor a crash can notice.
 
-Run this as a program, because closing the file releases all of a process's locks on it. The exit
-status is a SQLite result code.
+Invariant: a checkpoint starts only during another transaction, or right after a commit. Before
+SQLite 3.51.3, it can corrupt the file if a writer restarts a fully copied log at the same moment.
 
-Source: sqlite.org/fileformat2.html, sections 1.3 to 1.8 and 4.1.
+`purge` runs this module as a program, because closing the file releases all of a process's locks on
+it. The exit status is a SQLite result code.
+
+Source: sqlite.org/fileformat2.html, sections 1.3 to 1.8 and 4.1, and `walCheckpoint` in wal.c.
 """
 
 import fcntl
 import os
 import sqlite3
 import struct
+import subprocess
 import sys
 import time
 from collections.abc import Generator, Iterator
@@ -29,6 +33,7 @@ STEP_SECONDS: Final = 0.15
 PAUSE_SECONDS: Final = 0.11
 """Lets other writers take the lock. SQLite's busy handler tries every 0.1 seconds."""
 _POLL_SECONDS: Final = 0.005
+_BEGIN_READ: Final = "BEGIN; PRAGMA user_version"
 _MAX_PAGES: Final = 2 << 24
 """Up to here, a page that starts with a page number cannot be mistaken for a b-tree page."""
 _LOCK_BYTE: Final = 1 << 30
@@ -127,7 +132,7 @@ class _Pages:
     @staticmethod
     def _require(is_valid: bool, number: int) -> None:
         if not is_valid:
-            raise build_error(sqlite3.SQLITE_CORRUPT, f"page {number} is malformed")
+            raise _build_error(sqlite3.SQLITE_CORRUPT, f"page {number} is malformed")
 
 
 class _Log:
@@ -152,12 +157,20 @@ class _Log:
                 yield int.from_bytes(frame[:4])
 
 
-def scrub(path: Path, patience: float) -> None:
+def purge(path: Path, patience: float) -> None:
     """Release or overwrite the unused space of a file in WAL mode, and empty its log.
 
     Raises:
         sqlite3.Error: Another transaction stayed open for `patience` seconds, or SQLite failed.
     """
+    command = [sys.executable, "-IS", __file__, str(path), str(patience)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise _build_error(max(done.returncode, 0), done.stderr or "interrupted")
+
+
+def scrub(path: Path, patience: float) -> None:
+    """Do the work of `purge`, in a process that has no other connection to the file."""
     with ExitStack() as stack:
         stack.callback(os.close, folder := os.open(path.parent, os.O_RDONLY))
         fcntl.flock(folder, fcntl.LOCK_EX)  # two runs would block each other's checkpoints
@@ -168,16 +181,16 @@ def scrub(path: Path, patience: float) -> None:
         )
         for one in (writer, reader):
             one.executescript("PRAGMA synchronous = FULL; PRAGMA checkpoint_fullfsync = ON")
-        _empty_log(reader, patience)
+        _empty_log(writer, reader, patience)
         _release_pages(writer)
         if _get(writer, "page_count") < _MAX_PAGES:
             _scrub_pages(path, file, writer, reader, patience)
         else:
             writer.execute("VACUUM")
-        _empty_log(reader, patience)
+        _empty_log(writer, reader, patience)
 
 
-def build_error(code: int, message: str) -> sqlite3.Error:
+def _build_error(code: int, message: str) -> sqlite3.Error:
     """Return an error with one of SQLite's result codes."""
     error = sqlite3.OperationalError(message)
     error.sqlite_errorcode = code
@@ -187,12 +200,13 @@ def build_error(code: int, message: str) -> sqlite3.Error:
 def _scrub_pages(
     path: Path, file: int, writer: sqlite3.Connection, reader: sqlite3.Connection, patience: float
 ) -> None:
-    pending, log, deadline = set[int](), _Log(path), time.monotonic() + patience
+    first = _get(writer, "page_count")  # listing a large file's pages takes too long for a step
+    pending, log, deadline = set(range(1, first + 1)), _Log(path), time.monotonic() + patience
     for step in count():
         with _lock(writer):
             reader.rollback()
             total = _get(writer, "page_count")
-            pending.update(() if step else range(1, total + 1))
+            pending.update(() if step else range(first, total + 1))
             # A writer can move an unvisited page to the place of a visited one.
             pending.update(log.list_new_pages())
             if total < _MAX_PAGES and (frames := _checkpoint(reader)) is not None:
@@ -200,10 +214,10 @@ def _scrub_pages(
                 _Pages(file, total).scrub_some(pending)
                 deadline = time.monotonic() + patience
             if not pending:  # any commit makes other connections discard their cached pages
-                writer.execute(f"PRAGMA user_version = {_get(writer, 'user_version')}")
+                _touch(writer)
                 break
             # An open read keeps all changes in the log until the next step.
-            reader.executescript("BEGIN; PRAGMA user_version")
+            reader.executescript(_BEGIN_READ)
         _check_deadline(deadline)
         os.fsync(file)
         time.sleep(PAUSE_SECONDS)
@@ -238,15 +252,24 @@ def _checkpoint(connection: sqlite3.Connection) -> int | None:
     return None
 
 
-def _empty_log(connection: sqlite3.Connection, patience: float) -> None:
+def _empty_log(writer: sqlite3.Connection, reader: sqlite3.Connection, patience: float) -> None:
     """Truncate the log. That blocks writers, so most pages are copied first and waits are short."""
     deadline = time.monotonic() + patience
     while True:
-        _checkpoint(connection)
-        if not _get(connection, "wal_checkpoint(TRUNCATE)"):
+        writer.executescript(_BEGIN_READ)
+        _get(reader, "wal_checkpoint(PASSIVE)")
+        writer.rollback()
+        with _lock(writer):
+            _touch(writer)
+        if not _get(reader, "wal_checkpoint(TRUNCATE)"):
             return
         _check_deadline(deadline)
         time.sleep(PAUSE_SECONDS)
+
+
+def _touch(writer: sqlite3.Connection) -> None:
+    """Add a page to the log without changing any content."""
+    writer.execute(f"PRAGMA user_version = {_get(writer, 'user_version')}")
 
 
 def _parse_integer(page: bytes, place: int) -> tuple[int, int]:
@@ -261,7 +284,7 @@ def _parse_integer(page: bytes, place: int) -> tuple[int, int]:
 
 def _check_deadline(deadline: float) -> None:
     if time.monotonic() > deadline:
-        raise build_error(sqlite3.SQLITE_BUSY, "another process has an open transaction")
+        raise _build_error(sqlite3.SQLITE_BUSY, "another process has an open transaction")
 
 
 def _get(connection: sqlite3.Connection, pragma: str) -> int:
