@@ -6,7 +6,8 @@ from importlib.resources import files
 
 import psycopg
 import pytest
-from sluice_ledger.batch import sha256_digest
+from sluice_ledger.batch import digest_user, sha256_digest
+from sluice_ledger.erasure import ErasureList
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import (
     CohortOutcomes,
@@ -295,6 +296,16 @@ def test_a_released_version_keeps_its_erasures_and_gains_an_audit_log(old, clock
         assert [one in ledger.read_erasures() for one in ("ann", "bob")] == [True, False]
         ledger.append_audit([build_event(0)])
         assert list_ids(ledger) == ["e0"]
+
+
+def test_a_copy_of_the_erasure_list_finds_the_unkeyed_digests_of_a_released_version(old, clock):
+    with psycopg.connect(old.replace("+psycopg", "")) as raw:
+        for subject, request in (("ann", "r1"), ("bob", "r2")):
+            link = datetime.now(UTC).date(), sha256_digest(digest_user(subject)), request
+            raw.execute("INSERT INTO subject VALUES (%s, %s, %s)", link)
+    with PostgresLedger(old, clock=clock) as ledger:
+        counts = ledger.apply_erasures(ErasureList.of(["ann"])).counts
+    assert (counts["subjects"], counts["requests"], counts["predictions"]) == (1, 1, 2)
 
 
 def test_a_version_9_database_finds_the_requests_of_indexed_and_earlier_days(old, clock):

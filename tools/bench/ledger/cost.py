@@ -23,6 +23,7 @@ import sys
 import tempfile
 import time
 import uuid
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import (
     AbstractContextManager,
@@ -63,6 +64,8 @@ SQL_TYPES = {"string": "text", "double": "float8", "int64": "integer", "bool": "
 INPUT_TYPES = {"string": "string", "double": "float", "int64": "integer"}
 Size = Callable[[], int]
 rng = np.random.default_rng(0)
+cpu_by_process = Counter[str]()
+"""The seconds spent on writing predictions."""
 
 
 class Cost(NamedTuple):
@@ -140,22 +143,23 @@ def _split_rows(table: pa.Table, size: int) -> list[list[dict[str, Any]]]:
     return [rows[start : start + size] for start in range(0, len(rows), size)]
 
 
-def _cpu_seconds() -> float:
-    """Return the CPU time of this process and all its descendants, including finished ones."""
-    total = time.process_time() + sum(os.times()[2:4])
+def _read_cpu() -> Counter[str]:
+    """Return the CPU seconds of this process and its descendants, including finished ones."""
+    seconds: Any = Counter({"client": time.process_time() + sum(os.times()[2:4])})
     for child in psutil.Process().children(recursive=True):
         with suppress(psutil.NoSuchProcess):
-            total += sum(child.cpu_times()[:4])
-    return total
+            name = "PostgreSQL" if child.name() == "postgres" else "service"
+            seconds[name] += sum(child.cpu_times()[:4])
+    return Counter(seconds)
 
 
 def _measure(
     name: str, rows: int, size: Size, write: Callable[[Any], object], parts: Iterable[Any]
 ) -> Cost:
-    bytes_before, cpu_before = size(), _cpu_seconds()
+    bytes_before, cpu_before = size(), _read_cpu()
     for part in parts:
         write(part)
-    cpu = _cpu_seconds() - cpu_before
+    cpu = _read_cpu().total() - cpu_before.total()
     return _report(name, Cost((size() - bytes_before) / rows, cpu / rows * 1e6))
 
 
@@ -173,9 +177,13 @@ def _measure_predictions(
     finish: Callable[[], object] = bool,
 ) -> Cost:
     def write(parts: list[list[dict[str, Any]]]) -> None:
+        before = _read_cpu()
         for rows in parts:
             assert ledger.append_predictions([Prediction(**row) for row in rows]) == len(rows)
+        written = _read_cpu()
         finish()
+        cpu_by_process.update(written - before)
+        cpu_by_process["last files and VACUUM"] += (_read_cpu() - written).total()
 
     return _measure(name, len(table), size, write, [_split_rows(table, commit)])
 
@@ -438,6 +446,9 @@ def _compare_sampled(stack: ExitStack, given: argparse.Namespace) -> dict[str, t
     print(f"{rows:,} rows in the archive, at {archived() / rows:.1f} B")
     ratios = [own.cpu / copy.cpu for own, _, copy in rounds]
     print(f"CPU to COPY in single rounds: {min(ratios):.1f} to {max(ratios):.1f}")
+    for process, seconds in cpu_by_process.items():
+        cpu = 1e6 * seconds / len(rounds) / len(table)
+        print(f"  {process}: {cpu:.1f} us, {cpu / results[name][2].cpu:.2f} times COPY")
     _compare_labels(ledger, size, {"one day": table, f"{given.days} days": past})
     _measure_lookups(ledger, size, table)
     return results

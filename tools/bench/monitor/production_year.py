@@ -23,8 +23,9 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
-from results import CONSOLE, Row, build_parser, publish
+from results import Row, build_parser, publish
 from simulated_installation import DAY, Installation
+from sklearn.ensemble import HistGradientBoostingClassifier
 from sluice.services.deploy.new_file import write_new_file
 from sluice.services.installation.target import Target
 from sluice.services.policy.label_options import parse_policy_options
@@ -96,6 +97,7 @@ def main() -> int:
             [play_day(site, flights, scenario, day, given.trace) for day in range(scenario.days)]
         )
         rows, claims = judge(site, scenario, days)
+        print_accuracy(site, flights, scenario)
     status = publish("production-year", given, rows, claims)
     return status or int(not all(claims.values()))
 
@@ -121,9 +123,14 @@ def read_flights(scenario: Scenario, rng: np.random.Generator) -> pd.DataFrame:
     return flights.assign(late=(flights["arr_delay"] + later > 15).astype(int))
 
 
+def select_known(flights: pd.DataFrame, scenario: Scenario, day: int) -> pd.DataFrame:
+    """Return the flights that the warehouse has on a day."""
+    return flights[(flights["due"] <= day) & (flights["day"] >= day - scenario.warehouse_days)]
+
+
 def export(site: Installation, flights: pd.DataFrame, scenario: Scenario, day: int) -> None:
     """Write the warehouse's table."""
-    known = flights[(flights["due"] <= day) & (flights["day"] >= day - scenario.warehouse_days)]
+    known = select_known(flights, scenario, day)
     known[COLUMNS].reset_index().to_parquet(site.workspace.with_name("flights.parquet"))
 
 
@@ -230,9 +237,31 @@ def judge(
     claims[words] = last <= 1.1 * early
     promoted = sum(one["type"].endswith("promoted") for one in site.messages) - 1
     claims[f"{promoted} retrained models are promoted, in {len(served):,} requests"] = promoted > 0
-    by_month = (served["prediction"] == served["late"]).groupby(served["time"].dt.month).mean()
-    CONSOLE.print("true accuracy by month:", " ".join(f"{one:.0%}" for one in by_month))
     return calls, claims
+
+
+def print_accuracy(site: Installation, flights: pd.DataFrame, scenario: Scenario) -> None:
+    """Print each month's accuracy, beside what the labels and the inputs would have allowed."""
+    served = pd.concat(site.served)
+    inputs = pd.get_dummies(flights[COLUMNS[1:-1]])
+
+    def score(learned: pd.DataFrame, tested: pd.DataFrame) -> float:
+        model = HistGradientBoostingClassifier(learning_rate=0.2, max_iter=25, random_state=0)
+        model.fit(inputs.loc[learned.index], learned["late"])
+        return float(model.score(inputs.loc[tested.index], tested["late"]))
+
+    months = [
+        {
+            "served": (rows["prediction"] == rows["late"]).mean(),
+            "retrained monthly, without any gate": score(
+                select_known(flights, scenario, rows["day"].min()), rows
+            ),
+            "trained on that month's own labels": score(rows[::2], rows[1::2]),
+        }
+        for _, rows in served.groupby(served["time"].dt.month)
+    ]
+    for name, values in pd.DataFrame(months).items():
+        print(*(f"{one:.0%}" for one in values), f"mean {values.mean():.0%}: {name}")
 
 
 def list_calls(site: Installation) -> list[Row]:

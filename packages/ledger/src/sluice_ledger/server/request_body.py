@@ -142,7 +142,8 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
 def _parse_at_once(media: str, body: bytes) -> Sequence[Prediction] | None:
     """Parse all predictions in one call, or return None if they must be parsed one by one."""
     # The parser builds all values before it checks any, so their number limits its memory.
-    is_small = sum(map(body.count, (b",", b"[", b"{"))) <= _MAX_VALUES_AT_ONCE
+    most = _MAX_VALUES_AT_ONCE
+    is_small = len(body) <= most or sum(map(body.count, (b",", b"[", b"{"))) <= most
     if media == COLUMNS:
         return _parse_columns(body if is_small else b"")
     return _parse_records(body) if media == JSON and is_small else None
