@@ -126,6 +126,13 @@ def test_invalid_label_options_are_rejected(classes, maturity, default, code):
     assert error.value.code == code
 
 
+@pytest.mark.parametrize("maturity", ["90d", "2d12h", "36h"])
+def test_a_draft_writes_a_long_maturity_in_days(maturity):
+    labels = parse_label_options(maturity, None, has_labels=True)
+    gate = build_default_gate(package(accuracy=0.84), has_labels=True, labels=labels)
+    assert f"maturity: {maturity}}}" in gate.fields
+
+
 def test_segment_columns_are_written_as_text_with_what_clients_must_know():
     rare = {"(other)": SegmentPerformance(rows=100, loss=0, capped_loss=0, variance=0)}
     columns = [

@@ -8,7 +8,7 @@ from datetime import timedelta
 
 import numpy as np
 from sluice_base.tags import name_weight_tag
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.errors import SpecError
 from sluice_core.tally import ReviewRows
 from sluice_core.types import GateQuery, Window
@@ -123,8 +123,8 @@ def _to_texts(texts: Sequence[str | None]) -> Values:
 def _check_retention(maturity: timedelta | None, seconds: float | None) -> None:
     if maturity and seconds and maturity > (kept := timedelta(seconds=seconds)):
         raise SpecError(
-            f"labels.maturity is {format_duration(maturity)}, but the ledger deletes predictions"
-            f" after {format_duration(kept)}, so late labels would be lost; raise its retention"
+            f"labels.maturity is {format_with_days(maturity)}, but the ledger deletes predictions"
+            f" after {format_with_days(kept)}, so late labels would be lost; raise its retention"
             f" period to {compute_needed_days(maturity)} days",
             code="MaturityAboveRetention",
         )

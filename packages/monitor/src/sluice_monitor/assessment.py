@@ -15,7 +15,7 @@ from sluice_core.api.modelmonitor import (
     SkewStatus,
 )
 from sluice_core.api.monitor import Monitor
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_package.reference import Reference
 
 from sluice_monitor.drift import DriftReport
@@ -139,7 +139,7 @@ def _judge_age(since: datetime, limit: timedelta, now: datetime) -> Finding:
         signal=Signal.STALE,
         alarm=True,
         reason="TooOld",
-        message=f"{message}, longer than monitor.maxAge of {format_duration(limit)}",
+        message=f"{message}, longer than monitor.maxAge of {format_with_days(limit)}",
         causes={"age": (now - since) / limit},
         is_minor=True,
     )

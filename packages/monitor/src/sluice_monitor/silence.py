@@ -6,7 +6,7 @@ from typing import Final
 from pydantic import BaseModel, ConfigDict
 from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.monitor import Monitor
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_package.variation import DAY, HOUR
 
 from sluice_monitor.column_drift import LEARNING_SECONDS
@@ -66,7 +66,7 @@ def judge_silence(pauses: Pauses, spec: Monitor, terms: Terms = PACKAGE) -> Find
         )
     if pauses.silent_seconds > limit.total_seconds():
         message = (
-            f"No predictions were recorded for more than {format_duration(limit)}: clients have"
+            f"No predictions were recorded for more than {format_with_days(limit)}: clients have"
             f" stopped sending requests, or {terms.cannot_reach} the ledger"
         )
         return Finding(
@@ -76,5 +76,5 @@ def judge_silence(pauses: Pauses, spec: Monitor, terms: Terms = PACKAGE) -> Find
         return Finding(
             signal=signal, alarm=None, reason="NoRows", message="No predictions recorded yet"
         )
-    message = f"An alarm is raised after {format_duration(limit)} without predictions"
+    message = f"An alarm is raised after {format_with_days(limit)} without predictions"
     return Finding(signal=signal, alarm=False, reason="RowsArrive", message=message)

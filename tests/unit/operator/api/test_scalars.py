@@ -5,7 +5,13 @@ from datetime import timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_core.api.scalars import LONGEST, format_decimal, format_duration, parse_duration
+from sluice_core.api.scalars import (
+    LONGEST,
+    format_decimal,
+    format_duration,
+    format_with_days,
+    parse_duration,
+)
 from sluice_core.api.v1alpha1 import Gate, Metric
 from support.messages import raises
 
@@ -16,6 +22,7 @@ MILLIS = st.integers(0, int(LONGEST / timedelta(milliseconds=1)))
 def test_every_duration_round_trips(millis: int) -> None:
     span = timedelta(milliseconds=millis)
     assert parse_duration(format_duration(span)) == span
+    assert parse_duration(format_with_days(span)) == span
 
 
 @given(st.integers(0, 99_999_999_999))

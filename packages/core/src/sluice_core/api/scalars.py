@@ -59,6 +59,14 @@ def format_duration(duration: timedelta) -> str:
     return "".join(parts) or "0s"
 
 
+def format_with_days(duration: timedelta) -> str:
+    """Return a duration for a message or a draft, such as `36h` or `90d`."""
+    if duration < timedelta(days=2):
+        return format_duration(duration)
+    rest = duration % timedelta(days=1)
+    return f"{duration.days}d{format_duration(rest) if rest else ''}"
+
+
 def parse_decimal(value: Any, info: ValidationInfo) -> float:
     """Parse a decimal string. The API uses strings because floats do not round-trip exactly.
 

@@ -8,7 +8,7 @@ from typing import Final
 from sluice_base.text import Text
 from sluice_core.api.gate import Gate, Labels
 from sluice_core.api.metric import METRICS
-from sluice_core.api.scalars import LONGEST, format_duration
+from sluice_core.api.scalars import LONGEST, format_with_days
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
 from sluice_core.text import to_one_line
@@ -72,7 +72,7 @@ def build_canary_gate(
 def _describe(gate: Gate, maturity: timedelta) -> QualityGate:
     fields = (
         f'metric: {gate.metric}, margin: "{gate.margin:g}", tolerance: "{gate.tolerance:g}",'
-        f" labels: {{maturity: {format_duration(maturity)}}}"
+        f" labels: {{maturity: {format_with_days(maturity)}}}"
     )
     noun, coverage = (
         METRICS[gate.metric].noun,

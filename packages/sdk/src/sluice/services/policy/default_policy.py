@@ -10,7 +10,7 @@ import yaml
 from sluice_core.api.default_gates import MAX_DURATION_WITH_LABELS
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
 from sluice_core.api.metric import METRICS, WEIGHTED_METRICS, Metric
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.tally import ModelObjective
 from sluice_core.text import to_one_line
 from sluice_judge.policy import (
@@ -174,7 +174,7 @@ def add_labels(gate: QualityGate, labels: Labels | None) -> QualityGate:
     """Return the quality gate with a declaration of how labels arrive."""
     if labels is None:
         return gate
-    fields = f"maturity: {format_duration(labels.maturity)}"
+    fields = f"maturity: {format_with_days(labels.maturity)}"
     comment = "All Paired gates count a prediction once it is as old as `maturity`."
     if labels.default is not None:
         fields += f", default: {to_one_line(json.dumps(labels.default, ensure_ascii=False))}"

@@ -12,7 +12,7 @@ from sluice_components.project.yaml_document import parse_value
 from sluice_components.registry import newest_version
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import load
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Model
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_package.package import ModelPackage
@@ -94,7 +94,7 @@ _BATCH: Final = """\
     steps:
 {backtest}\
     - mirror: {{percent: 100}}
-    - analysis: {{gates: [{awaited}], maxDuration: 720h}}
+    - analysis: {{gates: [{awaited}], maxDuration: 30d}}
   gates:
 {gates}
   {access}access: {{tokens: {{}}}}  # require a token for online requests
@@ -288,7 +288,7 @@ def format_deployment(  # noqa: PLR0913 - each fills a part of the template
         access="" if needs_token else "# ",
         labels=_format_comment(labels),
         awaited=", ".join(one.name for one in gates),
-        max_duration=format_duration(gate.max_duration),
+        max_duration=format_with_days(gate.max_duration),
         gates="\n".join(map(format_gate, gates)),
     )
 

@@ -13,7 +13,7 @@ from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_duration, format_with_days
 from sluice_core.api.v1alpha1 import (
     Gate,
     GateRole,
@@ -237,7 +237,7 @@ def format_step_end(step: Step, spec: Spec) -> str:
     if step.analysis is not None:
         return _format_analysis_end(step)
     if backtest := step.backtest:
-        most = format_duration(backtest.max_duration)
+        most = format_with_days(backtest.max_duration)
         return (
             f"with its result; if inconclusive, or after {most}: {backtest.on_inconclusive}"
             if spec.starts_backtests
@@ -245,10 +245,10 @@ def format_step_end(step: Step, spec: Spec) -> str:
         )
     if step.pause is not None:
         rest = step.pause.duration
-        return "when a user resumes it" if rest is None else f"after {format_duration(rest)}"
+        return "when a user resumes it" if rest is None else f"after {format_with_days(rest)}"
     if step.approval is not None:
         timeout, then = step.approval.timeout, step.approval.on_timeout
-        limit = "" if timeout is None else f"; after {format_duration(timeout)}: {then}"
+        limit = "" if timeout is None else f"; after {format_with_days(timeout)}: {then}"
         return f"when a user promotes it{limit}"
     return (
         "when a tester signs off"
@@ -260,8 +260,8 @@ def format_step_end(step: Step, spec: Spec) -> str:
 def _format_analysis_end(step: Step) -> str:
     analysis = step.analysis
     assert analysis is not None
-    least = format_duration(analysis.min_duration)
-    most = format_duration(analysis.max_duration)
+    least = format_with_days(analysis.min_duration)
+    most = format_with_days(analysis.max_duration)
     soonest = f", after at least {least}" if analysis.min_duration else ""
     verb = "is" if len(analysis.gates) == 1 else "are"
     proven = f"when {', '.join(analysis.gates)} {verb} Safe{soonest}"
@@ -271,7 +271,7 @@ def _format_analysis_end(step: Step) -> str:
 def _format_promotion(spec: Spec) -> str:
     if not spec.rollback.bake:
         return "immediately, because there is no bake period"
-    bake = format_duration(spec.rollback.bake)
+    bake = format_with_days(spec.rollback.bake)
     return f"after a bake period of {bake}, in which the previous revision stays loaded"
 
 

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import Final
 
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Step
 from sluice_core.phase import Phase
 from sluice_operator.rollout.status import Status
@@ -48,7 +48,7 @@ def describe_step(step: Step) -> str:
         return f"Pass gate{'s' if gates[1:] else ''} {', '.join(f'“{one}”' for one in gates)}"
     if step.pause is not None:
         duration = step.pause.duration
-        return "Pause until resumed" if duration is None else f"Wait {format_duration(duration)}"
+        return "Pause until resumed" if duration is None else f"Wait {format_with_days(duration)}"
     if step.backtest is not None:
         return "Backtest on past labels"
     return "Wait for approval" if step.approval else "Preview for testers"
@@ -69,7 +69,9 @@ def list_steps(record: AttemptRecord, status: Status | None) -> list[StepRow]:
     if spec.is_external:
         rows[0], rows[-1] = ("Step 1", "Accept logs"), ("Result", "Recommend the version")
     if spec.rollback.bake:
-        rows.append(("Bake", f"Keep the old model ready for {format_duration(spec.rollback.bake)}"))
+        rows.append(
+            ("Bake", f"Keep the old model ready for {format_with_days(spec.rollback.bake)}")
+        )
     places = [(one.phase, one.step) for one in decisions]
     places += [(status.phase.value, status.step)] if status and is_running else []
     gates = ((status.gates if status else None) or record.states).values()
