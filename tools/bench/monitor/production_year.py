@@ -33,6 +33,7 @@ from sluice.services.project import write_draft
 from sluice_core.api.load import load
 from sluice_core.api.modelmonitor import Signal
 from sluice_ledger.retention import compute_needed_days
+from sluice_monitor.performance.corrections import PROVISIONAL
 from sluice_monitor.retraining.launcher import Request
 from sluice_monitor.retraining.training import carry_out
 
@@ -183,10 +184,11 @@ def play_day(
         "is_routed": rollout.phase == "Progressing" or weights.get(rollout.stable.name) == 100,
         "state": findings.state,
         "decay": decay and decay.status,
+        "reason": decay and decay.reason,
         "bytes": sum(one.stat().st_size for one in site.home.root.rglob("*") if one.is_file()),
     }
     if trace:
-        said = rollout.message, findings.message, decay and decay.reason, findings.retraining
+        said = rollout.message, findings.message, findings.retraining
         print(*row.values(), rollout.stable.model, *said, sep=" | ", flush=True)
         for one in site.messages[heard:]:
             print("  >>", one["type"], one["data"]["reason"], one["data"]["message"], flush=True)
@@ -291,6 +293,8 @@ def check_day(status: Any, served: pd.DataFrame, scenario: Scenario) -> str:
         return "stable does not serve"
     if is_down != (status["state"] == "Unknown"):
         return "Unknown differs from the outage"
+    if status["reason"] == PROVISIONAL:
+        return "final labels are called provisional"
     past = served[served["day"].between(day - 2 * scenario.delays[1], day)]
     weeks = past.groupby(["revision", past["day"] // 7])["excess"].agg(["mean", "size"])
     if status["decay"] == "True" and not (weeks["mean"][weeks["size"] >= MIN_ROWS] >= WORSE).any():

@@ -153,6 +153,17 @@ def test_labels_of_one_class_only_are_not_judged(watch, rng):
     assert (find_gap(watch), watch.report().figure.measured) == ("MissingClass", ())
 
 
+def test_a_run_of_the_class_that_has_become_frequent_does_not_interrupt_a_label_shift(rng):
+    watch = Watch(build_reference(draw_classes(rng, 20_000, centre=0)))
+    said = draw_classes(rng, 5000, centre=0)
+    is_lost = rng.random(said.rows) < np.where(said.predicted, 0.2, 0.8)  # the accuracy stays
+    assert watch.play(replace(said, truth=said.truth * ~is_lost)) == (False, True)
+
+    watch.play(draw_classes(rng, 20, centre=0, rate=0))
+
+    assert watch.report().findings[1].reason == "Shifted"
+
+
 def test_one_class_is_provisional_when_every_prediction_has_its_label(watch, rng):
     watch.play(draw_classes(rng, 1000, rate=0))
     assert {(one.alarm, one.reason) for one in watch.report().findings} == {

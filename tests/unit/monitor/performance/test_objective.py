@@ -65,6 +65,18 @@ def test_recall_at_chance_is_an_alarm_until_it_recovers(watch, rng, keep):
     assert judge(watch, draw_fraud(rng), keep) == HEALTHY
 
 
+def test_a_few_lucky_labels_do_not_end_an_alarm_that_rests_on_thousands(rng):
+    watch = Watch(build_reference(draw_classes(rng, 20_000, centre=0)))
+    watch.play(shuffle(rng, draw_classes(rng, 6000, centre=0)))
+    lucky = draw_classes(rng, 60, centre=0)
+
+    watch.play(replace(lucky, truth=lucky.predicted))
+    assert set(watch.state.objective.reported) == {"recall:0", "recall:1"}
+
+    watch.play(draw_classes(rng, 1000, centre=0))
+    assert not watch.state.objective.reported
+
+
 def test_the_finding_and_the_figure_have_both_recalls(rng):
     holdout, live = draw_fraud(rng), shuffle(rng, draw_fraud(rng))
     watch = Watch(build_reference(holdout))

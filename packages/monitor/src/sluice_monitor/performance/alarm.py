@@ -28,6 +28,9 @@ LATEST_ROWS: Final = (300, 3000)
 SUSPECT_ERRORS: Final = 3
 MIN_SUSPECT_ROWS: Final = 20
 """Fewer rows than `MIN_ROWS` never raise an alarm, but this many can raise a suspicion."""
+RECOVERY_SHARE: Final = 0.1
+"""A recovery needs this share of the alarm's rows, up to `MIN_ROWS`. A class is tested on few rows,
+and one lucky day would otherwise end an alarm that rests on weeks."""
 TINY: Final = 1e-150
 
 
@@ -135,7 +138,8 @@ class Comparison:
         )
         is_calm = ~np.maximum.accumulate((excess - margins > limits) & (rows >= self.min_rows))
         earlier = (excess[-1] * rows[-1] - excess * rows) / np.maximum(rows[-1] - rows, 1)
-        is_usual = is_calm & (rows >= self.min_rows) & (excess <= margins / 2 + baseline)
+        least = max(self.min_rows, min(RECOVERY_SHARE * rows[-1], MIN_ROWS))
+        is_usual = is_calm & (rows >= least) & (excess <= margins / 2 + baseline)
         if (is_over := is_usual & (excess + chance < earlier)).any():
             return int(is_over.argmax()) + 1
         # the alarm also ends if all rows since its start, taken together, show no excess

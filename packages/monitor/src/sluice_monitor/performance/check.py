@@ -232,7 +232,7 @@ def _select_sample(
     if gap := state.corrections.check(state.now):
         return Sample(History(), gap)
     sample = state.labels.select_sample(reference, spec, state.answers.history)
-    is_alarm = bool(state.decay.alarm or state.skill.alarm or state.objective.reported)
+    is_alarm = bool(state.reported or state.shift.alarm or state.skill.alarm)
     if sample.gap is None or sample.gap.reason == TOO_FEW_LABELS:
         gap = check_one_class(sample.history, reference, plan.objective, is_alarm=is_alarm)
         sample = Sample(History(), gap) if gap else sample
