@@ -21,7 +21,13 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.pairs.assessment import assess
 from sluice_judge.pairs.update import update_pairs
 
-TABLES = ("flights-amounts", "flights-similar", "electricity-amounts", "stops-classes")
+TABLES = (
+    "flights-similar",
+    "flights-scores",
+    "electricity-amounts",
+    "stops-classes",
+    "births-amounts",
+)
 DAYS, NORMAL_95, TREND_SCORE, PERSISTENCE = 28, 1.96, 2.0, 0.3
 
 
@@ -29,6 +35,8 @@ class Month(NamedTuple):
     """The results of one backtest."""
 
     is_safe: bool
+    loss: float
+    """The loss on these days alone."""
     is_suspect: bool
     """Whether the daily losses have a trend, or adjacent days are correlated."""
     states_seasons: bool
@@ -59,6 +67,7 @@ def judge_months(traffic: Traffic, model: str, runs: int) -> pd.DataFrame:
         has_trend = abs(trend.slope) > TREND_SCORE * trend.stderr
         month = Month(
             is_safe=evidence.verdict is Verdict.SAFE,
+            loss=loss,
             is_suspect=has_trend or rest[1:] @ rest[:-1] > PERSISTENCE * (rest @ rest),
             states_seasons="seasons" in own.coverage,
             width=(high - low) / (2 * half),
@@ -79,6 +88,7 @@ def measure_table(name: str, traffic: Traffic, runs: int) -> dict[str, str]:
         "false Safe, filtered": margin.is_safe & ~margin.is_suspect,
         "passed": equal.is_safe,
         "passed, filtered": equal.is_safe & ~equal.is_suspect,
+        "no loss in the month": margin.loss <= 0,
         "states seasons": margin.states_seasons,
     }
     widths = np.quantile(equal.width, (0.5, 0.9), method="nearest")
