@@ -36,10 +36,14 @@ def is_exposed_to_termination() -> bool:
 
 
 def call_after_finalizers(finish: Callable[[], None]) -> None:
-    """Call `finish` last in a worker, as the application's SIGTERM handler can abort finalizers."""
+    """Call `finish` last in a worker, as the application's SIGTERM handler can abort finalizers.
+
+    This is only a second chance, so it does nothing if Python changes the private hook. The public
+    alternative, a thread that waits for the main one, would block code that joins all threads.
+    """
     module = sys.modules.get("multiprocessing")
     if module and module.parent_process():
-        with suppress(AttributeError, RuntimeError):  # the hook is private, or has already run
+        with suppress(AttributeError, TypeError, RuntimeError):  # the last if it has already run
             threading._register_atexit(finish)  # type: ignore[attr-defined]  # noqa: SLF001
 
 

@@ -151,6 +151,14 @@ def test_a_terminated_worker_sends_its_logs_and_keeps_its_own_handler():
     assert output.split() == ["pool", "handled", "terminated"]
 
 
+@pytest.mark.parametrize("change", ["del {}", "{} = lambda: None"])
+def test_workers_send_their_logs_if_python_changes_its_private_exit_hook(change):
+    change = f"import threading\n{change.format('threading._register_atexit')}\n"
+    program = PROGRAM.partition('log("parent")')[0] + change + POOL
+    output = subprocess.check_output([sys.executable, "-c", program], text=True, timeout=100)
+    assert output.split() == ["pool", "handled", "terminated"]
+
+
 INTERRUPTED = """
 import signal, sluice_client.logger
 from multiprocessing import util
