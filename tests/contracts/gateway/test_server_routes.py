@@ -97,7 +97,8 @@ class Relay(BaseHTTPRequestHandler):
             self.server.release.wait(30)
         status, _, original = self.headers.get(role, "200").partition(" for ")
         self.send_response(int(status))
-        for name, value in (("x-sluice-status", original), (f"x-{role}", "a"), (f"x-{role}", "b")):
+        marks = ("x-sluice-status", original), ("x-sluice-server-id", self.headers.get("own-id"))
+        for name, value in (*marks, (f"x-{role}", "a"), (f"x-{role}", "b")):
             if value:
                 self.send_header(name, value)
         self.send_header("content-length", str(len(role)))
@@ -302,6 +303,24 @@ def test_the_relay_gets_the_origin_of_a_page_that_may_use_it(gateway, send):
     assert "origin" not in seen["stable"]
     foreign, _ = send("shadow", origin="http://shop.example")
     assert foreign.status_code == (403 if gateway.envoy else 200)
+
+
+@pytest.mark.parametrize("path", ["/predict", "/other"])
+def test_the_relay_gets_the_address_of_a_caller_on_another_host(gateway, path):
+    transport = httpx.HTTPTransport(local_address="127.0.0.2")
+    with httpx.Client(base_url=gateway.http.base_url, transport=transport) as http:
+        sent = [("x-forwarded-for", "192.0.2.1"), ("x-forwarded-for", "192.0.2.2")]
+        response = http.post(f"/v2/models/split/server{path}", headers=sent)
+    (seen,) = gateway.seen[response.headers["x-request-id"]].values()
+    assert seen["x-forwarded-for"] == "192.0.2.1,192.0.2.2,127.0.0.2"
+
+
+def test_clients_get_the_servers_own_request_id(gateway):
+    for name, path in (("shadow", "/predict"), ("shadow", "/other"), ("rescued", "/invocations")):
+        route = {"x_sluice_route": "rescued-cand", "candidate": "500"}
+        response, _ = gateway.send(name, path, own_id="req_1", **route)
+        assert response.headers.get_list("x-request-id") == ["req_1"]
+        assert "x-sluice-server-id" not in response.headers
 
 
 def test_clients_get_the_servers_own_errors(send):

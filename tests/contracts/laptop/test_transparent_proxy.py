@@ -197,6 +197,41 @@ def test_a_bad_stream_counts_against_its_own_version(shadow, role, script, body,
     shadow.expect(1, role == "stable", 1, role == "candidate")
 
 
+@pytest.mark.parametrize(
+    ("parts", "errors"),
+    [
+        ([ERROR], 1),
+        ([ERROR[:11], ERROR[11:]], 1),
+        ([b"event: error\ndata: busy\n\n"], 1),
+        ([b"event:response.failed\r\n\r\n"], 1),
+        ([b'data:{"type":"error"}\n\n'], 1),
+        ([b'{ "error": "busy"}\n'], 1),
+        ([b'data: {"error": true}\n\n'], 1),
+        ([b'data: {"error": null}\n\ndata: {"error": ""}\n\nevent: errors\n\n'], 0),
+    ],
+)
+def test_an_error_event_counts_once_if_its_caller_leaves_before_the_end(shadow, parts, errors):
+    def script():
+        yield HEAD
+        for part in parts:
+            yield chunk(part)
+            assert has_read.acquire(timeout=30)
+        yield chunk()
+
+    has_read, shadow.stable.script = threading.Semaphore(0), script()
+    with shadow.http.stream("POST", "/predict", json={}) as response:
+        received = response.iter_raw()
+        for part in parts[:-1]:
+            assert next(received) == part
+            has_read.release()
+        assert next(received) == parts[-1]
+    shadow.expect(1, errors, 1, 0)
+    has_read.release()
+    shadow.stable.script = GOOD
+    shadow.http.post("/predict", json={})
+    shadow.expect(2, errors, 2, 0)
+
+
 def test_endless_streams_are_closed_without_an_error_after_the_caller_leaves(shadow):
     class Endless:
         def __iter__(self):
@@ -212,6 +247,22 @@ def test_endless_streams_are_closed_without_an_error_after_the_caller_leaves(sha
         next(response.iter_raw())
     eventually(lambda: len(closed) == 2, within=20)
     shadow.expect(1, 0, 1, 0)
+
+
+def test_both_servers_get_the_address_of_a_caller_on_another_host(shadow):
+    for address, sent, expected in (
+        ("127.0.0.1", {}, None),
+        ("127.0.0.1", {"x-forwarded-for": "192.0.2.1"}, "192.0.2.1"),
+        ("127.0.0.2", {}, "127.0.0.2"),
+        ("127.0.0.2", {"x-forwarded-for": "192.0.2.1"}, "192.0.2.1,127.0.0.2"),
+    ):
+        shadow.reset()
+        transport = httpx.HTTPTransport(local_address=address)
+        with httpx.Client(base_url=shadow.http.base_url, transport=transport) as http:
+            http.post("/predict", json={}, headers=sent).raise_for_status()
+        shadow.expect(1, 0, 1, 0)
+        found = [one.received[-1].headers.get("x-forwarded-for") for one in shadow.servers]
+        assert found == [expected] * 2
 
 
 def test_a_redirect_to_another_host_is_returned_and_not_followed(shadow):

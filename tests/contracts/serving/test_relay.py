@@ -105,6 +105,7 @@ def test_prediction_is_recorded_under_the_id_that_the_caller_learns(relay, serve
     headers = relay.predict(ROW | {"order": 17}, **copy).headers
     assert server.received[-1].headers["x-forwarded-for"] == "caller"
     assert (headers["x-request-id"], headers["x-sluice-request-id"]) == ("theirs", "17")
+    assert "x-sluice-server-id" not in headers, "callers may send labels for x-request-id"
     (one,) = eventually(lambda: read_predictions(relay, "17"), within=20)
     assert (one.prediction, one.confidence, one.mirrored) == ("1", 0.75, True)
     assert not read_predictions(relay, "tester")

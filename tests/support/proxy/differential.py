@@ -11,7 +11,8 @@ from support.proxy.services import FILE, METHODS, PAGE, TOKEN
 
 SIGNED = {"authorization": f"Bearer {TOKEN}"}
 EVENTS = {"stream": True, "type": "text/event-stream"}
-_IGNORED = ("date", "connection", "transfer-encoding", "x-request-id", "x-sluice-", "x-envoy-")
+OWN_ID = {"x-request-id": "req_1"}
+_IGNORED = ("date", "connection", "transfer-encoding", "x-sluice-", "x-envoy-")
 _BENTOML_ID = "x-bentoml-request-id"
 _FORM = {"content-type": "multipart/form-data; boundary=b"}
 _JSON = SIGNED | {"content-type": "application/json"}
@@ -33,6 +34,9 @@ KINDS = {
     "compressed prediction": _predict(pad=5000),
     "chunked prediction": _send("POST", "/predict", content=[b'{"x"', b": 1}"], headers=_JSON),
     "prediction with a cookie": _predict(headers={"set-cookie": "a=b; Path=/"}),
+    "own request ID": _predict(headers=OWN_ID),
+    "own request ID on another route": _predict(url="/explain", headers=OWN_ID),
+    "own request ID of an error": _predict(status=500, headers=OWN_ID),
     "invalid JSON": _send("POST", "/predict", content=b"{", headers=_JSON),
     "exception": _predict(x="text"),
     "error with status 200": _predict(text='{"error": "busy"}'),
@@ -108,6 +112,8 @@ def observe(client: httpx.Client, kind: str) -> dict:
         for name in response.headers
         if not name.startswith(_IGNORED)
     }
+    if headers.get("x-request-id") != [*OWN_ID.values()]:  # the gateway adds a missing one
+        headers.pop("x-request-id", None)
     if _BENTOML_ID in headers:  # it is random, so only its presence is compared
         headers[_BENTOML_ID] = len(headers[_BENTOML_ID])
     if location := response.headers.get("location"):

@@ -368,6 +368,13 @@ def test_a_version_that_depends_on_the_request_is_no_identity(draft):
     assert (identity.field, len(identity.probes)) == (None, 2)
 
 
+def test_a_draft_warns_if_the_servers_request_id_is_not_the_one_for_labels(draft):
+    with ScriptedServer() as server:
+        server.script = respond(b"1.5", 200, "X-Request-Id: req_1")
+        with pytest.warns(sluice.SluiceWarning, match="x-sluice-request-id"):
+            draft(url=server.url, response=None, **AMOUNT)
+
+
 def trickle():
     yield b"HTTP/1.1 200 OK\r\nx: "
     for _ in range(200):

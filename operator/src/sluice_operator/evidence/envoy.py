@@ -56,6 +56,9 @@ REJECTED, SUCCEEDED = "upstream_rq_4xx", "upstream_rq_2xx"
 NOT_BEGUN, BROKEN = "upstream_rq_per_try_timeout", "upstream_cx_protocol_error"
 """A relay's timeouts, and the streams that it has marked as failed after a successful status."""
 FIRST_PART, ABANDONED = "lua.first_part.", "abandoned.wait.revision."
+LEFT_AFTER_ERROR = "abandoned.failed.revision."
+"""Failed streams whose clients left before the mark. Unlike a cluster's counters, this one outlives
+its revision, so it can exceed the requests of a retried one. Only its increase has a meaning."""
 OUTAGE_REFRESH_SECONDS = 1.0
 _READ_ERRORS = (httpx.HTTPError, ValueError, TypeError, KeyError, AttributeError)
 NOTHING = Arm(total=0, bad=0)
@@ -151,7 +154,8 @@ class EnvoyEvidence:
     def _stats(self) -> EnvoyStats:
         names = f"{EXISTS}|{TOTAL}|{SUCCEEDED}|{REJECTED}|{BAD}|{TIME}|{TIMED_OUT}"
         names += f"|{NOT_BEGUN}|{BROKEN}"
-        wanted = rf"^{LAUNCH}$|{FIRST_PART}|^{ABANDONED}|^cluster\.[^.]+\.({names})$"
+        wanted = rf"^{LAUNCH}$|{FIRST_PART}|^({ABANDONED}|{LEFT_AFTER_ERROR})"
+        wanted += rf"|^cluster\.[^.]+\.({names})$"
         form = {"filter": wanted, "format": "json", "histogram_buckets": "cumulative"}
         answer = self._client.get("/stats", params=form)
         answer.raise_for_status()
@@ -175,8 +179,9 @@ class RequestHistory:
         for name, counts in totals.items():
             before = self._totals.get(name, RequestCounts(0, 0, 0))
             added = RequestCounts(*(a - b for a, b in zip(counts, before, strict=True)))
-            if min(added) < 0:  # Envoy was restarted
-                added = counts
+            if name not in self._totals or min(added) < 0:  # Envoy or the revision has started
+                earlier = stats.get(LEFT_AFTER_ERROR + name, 0)
+                added = counts._replace(failed=counts.failed - earlier)
             if added.total:
                 self._intervals[name].appendleft((now, added))
         self._totals = totals
@@ -192,9 +197,10 @@ def _count_requests(stats: Mapping[str, Any], revision: str) -> RequestCounts:
     succeeded, rejected, failed = (
         stats.get(f"cluster.{revision}.{name}", 0) for name in (SUCCEEDED, REJECTED, BAD)
     )
-    if not succeeded and not rejected:
-        return RequestCounts(stats.get(f"cluster.{revision}.{TOTAL}", 0), 0, failed)
     broken = min(succeeded, stats.get(f"cluster.{revision}.{BROKEN}", 0))
+    broken += stats.get(LEFT_AFTER_ERROR + revision, 0)
+    if not succeeded and not rejected:
+        return RequestCounts(stats.get(f"cluster.{revision}.{TOTAL}", 0), 0, failed + broken)
     return RequestCounts(succeeded + rejected + failed, rejected, failed + broken)
 
 

@@ -65,7 +65,8 @@ def build_config(
 
 def build_plain_listener() -> Json:
     """Build the listener for a gateway without an operator. It works with Envoy 1.34."""
-    return _build_listener((), (), {"route_config": build_plain_routes()})
+    options = {"always_set_request_id_in_response": True, "route_config": build_plain_routes()}
+    return _build_listener((), (), options)
 
 
 def _build_resources(

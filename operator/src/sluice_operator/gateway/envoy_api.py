@@ -23,7 +23,6 @@ CLIENT_OPTIONS: Json = {
         "ignore_http_11_upgrade": [{"prefix": "TLS/"}],
     },
     "preserve_external_request_id": True,
-    "always_set_request_id_in_response": True,
     "request_id_extension": {
         "typed_config": build_typed(
             "envoy.extensions.request_id.uuid.v3.UuidRequestIdConfig", pack_trace_reason=False

@@ -15,7 +15,7 @@ from sluice_core.api.fallback import Datatype, DefaultAnswer, Fallback
 from sluice_core.api.outputs import Outputs
 from sluice_core.types import DesiredTraffic
 
-from sluice_operator.gateway.envoy_api import Json
+from sluice_operator.gateway.envoy_api import Json, build_header
 
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"
@@ -28,6 +28,15 @@ STATS_TAGS = (
     {"tag_name": "answer", "regex": r"\.sluice_fallbacks\..*(\.answer=([^.]+))"},
 )
 """The labels of the fallback counter, for `stats_config.stats_tags` in the bootstrap."""
+_RETURN_REQUEST_ID = (
+    {"append": build_header("x-request-id", "%REQ(x-request-id)%")},
+    {"append": build_header("x-request-id", "%RESP(x-sluice-server-id)%")},
+    {"remove": "x-sluice-server-id"},
+)
+"""Returns the request's ID, unless a relay passes that of its server. Envoy skips an empty value.
+
+The option `always_set_request_id_in_response` would overwrite a server's ID after all filters.
+"""
 _FILTERS = "type.googleapis.com/envoy.extensions.filters.http"
 
 
@@ -35,7 +44,10 @@ def build_filters() -> list[Json]:
     """Return the fallback HTTP filters. The script runs only on routes that configure it."""
     strip = {
         "@type": f"{_FILTERS}.header_mutation.v3.HeaderMutation",
-        "mutations": {"request_mutations": [{"remove": name} for name in GATEWAY_HEADERS]},
+        "mutations": {
+            "request_mutations": [{"remove": name} for name in GATEWAY_HEADERS],
+            "response_mutations": list(_RETURN_REQUEST_ID),
+        },
     }
     script = files("sluice_operator.gateway").joinpath("fallback.lua").read_text(encoding="utf-8")
     lua = {

@@ -331,7 +331,7 @@ def _http(layout: EnvoyLayout) -> Json:
             {"name": "router", "typed_config": router},
         ],
         "local_reply_config": {"mappers": access.build_reply_mappers()},
-        "access_log": [_time_abandoned_requests()],
+        "access_log": [_time_abandoned_requests(), _count_abandoned_failures()],
         **access.PATH_OPTIONS,
     }
 
@@ -342,16 +342,35 @@ def _time_abandoned_requests() -> Json:
     Envoy's own statistics omit these requests. `evidence/envoy.py` reads the histogram.
     """
     no_status = {"comparison": {"op": "EQ", "value": {"default_value": 0, "runtime_key": "none"}}}
-    filters = [{"response_flag_filter": {"flags": ["DC"]}}, {"status_code_filter": no_status}]
-    stat = {"name": "wait", "tags": [{"name": "revision", "value_format": "%UPSTREAM_CLUSTER%"}]}
+    stat = {"stat": _by_revision("wait"), "unit": "Milliseconds", "value_format": "%DURATION%"}
+    return _log_abandoned({"status_code_filter": no_status}, histograms=[stat])
+
+
+def _count_abandoned_failures() -> Json:
+    """Build a counter of the streams that their clients left after an error event.
+
+    `gateway/server.lua` finds the event, and `evidence/envoy.py` reads the counter.
+    """
+    has_failed = {
+        "filter": preview.SERVER_FILTER,
+        "path": [{"key": "has_failed"}],
+        "value": {"bool_match": True},
+    }
+    condition = {"metadata_filter": {"matcher": has_failed, "match_if_key_not_found": False}}
+    return _log_abandoned(condition, counters=[{"stat": _by_revision("failed"), "value_fixed": 1}])
+
+
+def _by_revision(name: str) -> Json:
+    return {"name": name, "tags": [{"name": "revision", "value_format": "%UPSTREAM_CLUSTER%"}]}
+
+
+def _log_abandoned(condition: Json, **stats: list[Json]) -> Json:
+    kind = "envoy.extensions.access_loggers.stats.v3.Config"
+    filters = [{"response_flag_filter": {"flags": ["DC"]}}, condition]
     return {
         "name": "abandoned",
         "filter": {"and_filter": {"filters": filters}},
-        "typed_config": {
-            "@type": "type.googleapis.com/envoy.extensions.access_loggers.stats.v3.Config",
-            "stats_scope": {"prefix": "abandoned"},
-            "histograms": [{"stat": stat, "unit": "Milliseconds", "value_format": "%DURATION%"}],
-        },
+        "typed_config": build_typed(kind, stats_scope={"prefix": "abandoned"}, **stats),
     }
 
 

@@ -38,6 +38,19 @@ def test_a_local_outage_is_based_on_the_latest_requests():
     assert history.find_outage("a", now=3) is None
 
 
+def test_streams_left_after_an_error_count_for_the_current_attempt_only():
+    def read(ok, left):
+        return envoy_stats(ok, 0) | {"abandoned.failed.revision.a": left}
+
+    first, second = (count_errors(read(*one), ["a"]).arms["a"] for one in ((0, 90), (30, 92)))
+    assert (second.total - first.total, second.bad - first.bad) == (30, 2)
+    history = RequestHistory()
+    history.add(read(30, 92), now=0)
+    assert history.find_outage("a", now=0) is None
+    history.add(read(50, 112), now=1)
+    assert history.find_outage("a", now=1) == Outage(total=20, rejected=0, failed=20)
+
+
 def test_an_outage_in_a_cluster_is_found_and_its_end_is_reported():
     story = Scraped()
     source = source_on(story.memory)

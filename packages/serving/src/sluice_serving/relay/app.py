@@ -59,6 +59,10 @@ STATUS_HEADER = b"x-sluice-status"
 """The server's status in a response that gates must count as failed. The gateway restores it."""
 PROBLEM_HEADER = b"x-sluice-problem"
 ID_HEADER = b"x-sluice-request-id"
+SERVER_ID_HEADER = b"x-sluice-server-id"
+"""The server's own `x-request-id`, which the gateway returns instead of the request's."""
+STREAM_HEADER = b"x-sluice-stream"
+"""Makes the local gateway look for error events in a response."""
 TIMED_HEADER = b"x-sluice-timed"
 """Makes the local gateway record the time until a response begins, for the named revision."""
 ROOT_HEADER = "x-sluice-root"
@@ -187,6 +191,8 @@ class RelayApp(ModelApp):
         reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body, sent.stream)
         if reply.status not in WITHOUT_BODY:
             reply.headers.extend(one for one in sent.headers if one[0] == b"content-length")
+        if server_id := dict(reply.headers).get(b"x-request-id"):
+            reply.headers.append((SERVER_ID_HEADER, server_id))
         self._model.links.adapt(reply.headers, self._get_prefix(own), target, is_prediction=False)
         if reply.stream is None:
             return reply
@@ -236,6 +242,8 @@ class RelayApp(ModelApp):
             self._model.links.adapt(reply.headers, prefix, target, is_prediction=True)
         if b"x-request-id" not in named:
             reply.headers.append((b"x-request-id", request_id))
+        elif b"/" in self._writable:  # callers of older drafts read the ID for labels from it
+            reply.headers.append((SERVER_ID_HEADER, named[b"x-request-id"]))
         reply.headers.append((ID_HEADER, request_id))
         if reply.stream:
             small = body if len(body) <= MAX_SMALL_BYTES else b""
@@ -276,6 +284,8 @@ class RelayApp(ModelApp):
         began: float,
     ) -> None:
         """Send a stream, and count it with the time until its first part."""
+        if self._is_local:
+            reply.headers.append((STREAM_HEADER, b"1"))
         transfer = JudgedTransfer(
             reply, caller, is_copy=identity.mirrored, is_timed=relay.is_judged_on_feedback
         )

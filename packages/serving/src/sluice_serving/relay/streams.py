@@ -19,8 +19,6 @@ SILENCE_SECONDS = 3500.0
 """The longest pause within a stream. The gateway allows an hour."""
 FLUSH_SECONDS = 0.05
 """Envoy drops the data that it reads together with a break."""
-ERROR_WAIT_SECONDS = 0.25
-"""How long an error event waits for the end of its stream."""
 _EVENTS = b"text/event-stream"
 _SEQUENCE = re.compile(rb"nd-?json|json-?l|json-seq|stream\+json|eventstream|x-mixed|^audio/")
 _ASKS_FOR_STREAM = re.compile(rb'\bstream(ing)?"?\s*[:=]\s*"?([Tt]rue|1)\b')
@@ -28,6 +26,7 @@ _ERROR_EVENT = re.compile(
     rb"\n(event: ?(error|response\.failed)[\r\n]"
     rb'|(data: ?)?\{ ?("error": ?("[^"]|\{ ?"|true)|"type": ?"error"))'
 )
+"""The gateway's `server.lua` has the same rules, for callers that leave before the mark."""
 _OVERLAP = 32
 _LAST_CHUNK, _FAILURE_MARK = b"0\r\n\r\n", b"stream failed\r\n"
 """Envoy has counted the status already. It counts the mark as a protocol error of this revision,
@@ -150,7 +149,7 @@ class JudgedTransfer(Transfer):
         super().__init__(reply, caller)
         self._waits_for_part = is_timed
         reply.headers.append((b"connection", b"close"))  # no later response may follow the mark
-        self._is_copy, self._tail, self._held = is_copy, b"\n", b""
+        self._is_copy, self._tail = is_copy, b"\n"
         self.first_at: float | None = None
         has_events = dict(reply.headers).get(b"content-type", b"").startswith(_EVENTS)
         self.body = None if has_events else bytearray()
@@ -160,7 +159,7 @@ class JudgedTransfer(Transfer):
     async def _pass_part(self, part: bytes) -> None:
         self.first_at = self.first_at or time.perf_counter()
         text = self._tail + part
-        if is_first_error := not self.failure and _ERROR_EVENT.search(text):
+        if not self.failure and _ERROR_EVENT.search(text):
             self.failure = UpstreamError("sent an error within a stream", code="UpstreamFailed")
         self._tail = text[-_OVERLAP:]
         if self.body is not None and len(self.body) + len(part) <= MAX_SMALL_BYTES:
@@ -168,24 +167,8 @@ class JudgedTransfer(Transfer):
         else:
             self.body = None
         if not self._is_copy:
-            await (self._hold_error(part) if is_first_error else super()._pass_part(part))
-
-    async def _hold_error(self, part: bytes) -> None:
-        """Keep an error for the packet with the mark, unless its stream continues or breaks.
-
-        The `openai` client disconnects when it reads an error. Envoy would then miss a later mark.
-        """
-        has_ended = False
-        with suppress(TimeoutError, UpstreamError):  # the next read raises a break again
-            async with asyncio.timeout(ERROR_WAIT_SECONDS):
-                while not has_ended and len(part) <= MAX_SMALL_BYTES:
-                    more = await self._stream.read_part()
-                    part, has_ended = part + more, not more
-        if has_ended:
-            self._held = b"%x\r\n%b\r\n" % (len(part), part)
-        else:
             await super()._pass_part(part)
 
     @override
     def _mark_failure(self) -> bytes:
-        return self._held + _LAST_CHUNK * self.is_complete + _FAILURE_MARK
+        return _LAST_CHUNK * self.is_complete + _FAILURE_MARK

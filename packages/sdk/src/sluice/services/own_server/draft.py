@@ -52,7 +52,12 @@ from sluice.services.own_server.probe import (
     save_secret,
     send_request,
 )
-from sluice.services.own_server.reading import check_ids, check_names, check_predictions
+from sluice.services.own_server.reading import (
+    check_ids,
+    check_names,
+    check_predictions,
+    warn_about_own_ids,
+)
 from sluice.services.own_server.sample import Sample, store_sample
 
 Policy = TypeVar("Policy")
@@ -225,6 +230,8 @@ def draft_model(
     if given.request_id:
         check_ids(given.request_id, requests)
         model["request"]["id"] = given.request_id
+    else:
+        warn_about_own_ids(replies)
     model |= {"response": response, "objective": {"goal": objective.goal.value}}
     if is_new and (
         identity := draft_identity(given, requests if is_read else (), [*replies.values()])

@@ -14,6 +14,7 @@ from sluice_package.portable.problems import format_names
 from sluice.services.messages.notices import inform, warn
 from sluice.services.own_server.detect import ask_for
 from sluice.services.own_server.options import Server
+from sluice.services.own_server.probe import Answer
 
 _SHOWN: Final = 3
 
@@ -43,6 +44,15 @@ def check_ids(expression: str, requests: Sequence[Any]) -> None:
     if len(set(ids.values())) < len(ids):
         hint = Text("pass a unique field as {--request-id}, or omit it to use x-request-id")
         raise ask_for(f"different requests have the same `{expression}`", hint)
+
+
+def warn_about_own_ids(replies: Mapping[str, Sequence[Answer]]) -> None:
+    """Warn if callers will get their server's request ID, which matches no prediction."""
+    if any("x-request-id" in one.headers for found in replies.values() for one in found):
+        warn(
+            "the server sets x-request-id itself, so callers must read the ID for labels from the"
+            " response header x-sluice-request-id"
+        )
 
 
 def check_predictions(
