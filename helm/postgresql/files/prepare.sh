@@ -7,10 +7,20 @@ PATH="$PATH:/usr/lib/postgresql/15/bin"
 secrets=${SLUICE_SECRETS:-/etc/sluice}
 socket=${SLUICE_SOCKET:-/var/run/postgresql}
 
+# initdb refuses a user ID without a name, such as one that the cluster assigns. The image has nss_wrapper for this.
+as_named_user() {
+    if id -un >/dev/null 2>&1; then
+        "$@"
+    else
+        echo "postgres:x:$(id -u):$(id -g)::/tmp:/bin/false" >/tmp/passwd
+        LD_PRELOAD=libnss_wrapper.so NSS_WRAPPER_PASSWD=/tmp/passwd NSS_WRAPPER_GROUP=/etc/group "$@"
+    fi
+}
+
 if [ ! -s "$PGDATA/PG_VERSION" ]; then
     # An interrupted first attempt leaves a directory that initdb rejects.
     rm -rf "$PGDATA"
-    initdb --pgdata="$PGDATA" --username=postgres --pwfile="$secrets/administrator/password" \
+    as_named_user initdb --pgdata="$PGDATA" --username=postgres --pwfile="$secrets/administrator/password" \
         --auth-local=trust --auth-host=scram-sha-256 --encoding=UTF8 --locale=C.UTF-8 --data-checksums
 fi
 

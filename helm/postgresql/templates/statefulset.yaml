@@ -59,7 +59,7 @@ spec:
           ports:
             - {name: postgresql, containerPort: 5432}
           startupProbe:
-            exec: {command: &ready [sh, -c, 'PATH="$PATH:/usr/lib/postgresql/15/bin"; exec pg_isready --host=127.0.0.1 --quiet']}
+            exec: {command: &ready [sh, -c, 'PATH="$PATH:/usr/lib/postgresql/15/bin"; exec pg_isready --host=127.0.0.1 --username=postgres --quiet']}
             periodSeconds: 2
             timeoutSeconds: 5
             failureThreshold: 150

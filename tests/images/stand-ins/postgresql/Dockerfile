@@ -9,7 +9,8 @@ RUN --mount=type=cache,target=/var/lib/apt/lists \
     useradd --system --uid 999 --gid 999 --home-dir /var/lib/postgresql postgres && \
     apt-get update -qq && \
     cd /tmp && \
-    apt-get download -qq postgresql-15 postgresql-client-15 libpq5 libicu72 libldap-2.5-0 libsasl2-2 libxml2 && \
+    apt-get download -qq postgresql-15 postgresql-client-15 libpq5 libicu72 libldap-2.5-0 libsasl2-2 libxml2 \
+      libnss-wrapper && \
     for package in *.deb; do \
       dpkg-deb --fsys-tarfile "$package" | \
       tar -x -C / --keep-directory-symlink --exclude=bitcode --exclude='llvmjit*' \
