@@ -1,6 +1,7 @@
 """The docs match the repository: links resolve, and commands and fields exist."""
 
 import re
+import tomllib
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -20,6 +21,7 @@ QUOTED = re.compile(r"`[^`\n]+`")
 NAME = re.compile(r"\w+")
 REFERENCE = re.compile(r"[Ss]ee `([\w.]+)`")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
+QUESTIONS = tomllib.loads(Path(__file__).with_name("questions.toml").read_text())
 
 
 def relative_name(page: Path) -> str:
@@ -61,6 +63,15 @@ def test_every_page_of_the_docs_is_in_the_index() -> None:
     index = (ROOT / "docs" / "index.md").read_text()
     for page in (ROOT / "docs").glob("*/*.md"):
         assert f"({page.relative_to(ROOT / 'docs')}" in index, page.name
+
+
+@pytest.mark.parametrize("reader", QUESTIONS)
+def test_common_questions_are_answered_on_a_page_of_the_index(reader: str) -> None:
+    index = (ROOT / "docs" / "index.md").read_text()
+    assert len(QUESTIONS[reader]) >= 10
+    for question, page, answer in QUESTIONS[reader]:
+        assert f"({page})" in index, question
+        assert answer in (ROOT / "docs" / page).read_text(), question
 
 
 @pytest.mark.parametrize(("page", "line"), sorted(set(commands("make"))))
