@@ -12,6 +12,7 @@ from pathlib import Path
 import numpy as np
 from sluice_core.phase import Phase
 from sluice_core.tally import Unpaired
+from sluice_core.types import ActionVerb
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.laptop.home import Home
 from sluice_operator.laptop.lock import hold_lock
@@ -181,6 +182,30 @@ def omit_weights(folder: Path) -> SimulatedLaptop:
     return laptop.run(40)
 
 
+def promote_second_model(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 20).wants("1", USUAL).until(Phase.HEALTHY)
+    return start(laptop, "2", USUAL, CANARY[:1], [SLO]).run(1).until(Phase.HEALTHY)
+
+
+def fail_undo(laptop: SimulatedLaptop) -> SimulatedLaptop:
+    """A user undoes the promotion of version 2, but version 1 no longer starts."""
+    laptop.run(6).world.behaviours[uri("1")] = Behaviour(broken="no environment")
+    laptop.ask(ActionVerb.UNDO, "2")
+    return laptop.run(6)
+
+
+def prepare_candidate(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 45).wants("1", USUAL).until(Phase.HEALTHY)
+    slow = replace(USUAL, startup=timedelta(minutes=2))
+    return start(laptop, "2", slow, SHADOW, [QUALITY, SLO, LATENCY]).run(40)
+
+
+def bake_promoted_model(folder: Path) -> SimulatedLaptop:
+    laptop = create(folder, 60).wants("1", USUAL).until(Phase.HEALTHY)
+    start(laptop, "2", USUAL, SHADOW[:4], [QUALITY, SLO, LATENCY], rollback={"bake": "10m"})
+    return laptop.until(Phase.BAKING).run(2)
+
+
 @dataclass(frozen=True)
 class Situation:
     build: Callable[[Path], SimulatedLaptop]
@@ -214,4 +239,8 @@ RARE_SITUATIONS = {
     "settings": Situation(change_settings),
     "recent-loss": Situation(lose_on_newer_labels),
     "weights": Situation(omit_weights),
+    "failed-undo": Situation(lambda folder: fail_undo(promote_second_model(folder))),
+    "failed-undo-after-rollback": Situation(lambda folder: fail_undo(roll_back_shadow(folder))),
+    "starting": Situation(prepare_candidate),
+    "baking": Situation(bake_promoted_model),
 }

@@ -15,8 +15,8 @@ from sluice_core.types import ActionVerb
 from support.console.client import open_console
 from support.console.governed import PAGE
 from support.console.rollouts import ADDRESS, find_links
-from support.console.situations import RARE_SITUATIONS, SITUATIONS
-from support.local.simulated import NAME
+from support.console.situations import RARE_SITUATIONS, SITUATIONS, USUAL
+from support.local.simulated import NAME, uri
 from typer.testing import CliRunner
 
 
@@ -150,3 +150,56 @@ def test_an_incident_harms_clients_only_while_quality_is_in_alarm(changes, is_ha
 def test_label_shift_does_not_claim_that_the_labels_have_changed():
     found = conclude("Alarm", [("LabelShift", "alarm", "")], [])
     assert found.text == "The labels differ from what the predictions imply."
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["failed-undo", "failed-undo-after-rollback"])
+def test_every_screen_reports_a_failed_undo(tmp_path, name):
+    with enter(name, tmp_path) as (laptop, console):
+        page, overview = console.read(ADDRESS), console.read("/")
+        home = ["--home", str(laptop.home.root)]
+        terminal = CliRunner().invoke(app, ["rollout", "get", NAME, *home]).stdout
+        listing = CliRunner().invoke(app, ["rollout", "list", *home]).stdout
+    for text in (page["status"], overview["findings"], terminal):
+        assert "The undo to churn/1 failed, so churn/2 still serves all requests." in text
+        assert "no environment" in text
+    assert "The undo to churn/1 failed" in listing
+    assert "The rollback is complete" not in page["status"]
+    assert f"sluice rollout undo {NAME} --force" in page["status"]
+    assert f"sluice rollout undo {NAME} --force" in terminal
+
+
+@pytest.mark.slow
+def test_a_repeated_undo_is_not_reported_as_failed(tmp_path):
+    with enter("failed-undo", tmp_path) as (laptop, console):
+        laptop.wants("2").world.behaviours[uri("1")] = USUAL
+        laptop.ask(ActionVerb.UNDO, "2")
+        assert laptop.run(0.5).status.on_trial
+        assert "The undo" not in console.read(ADDRESS)["status"] + console.read("/")["content"]
+        assert laptop.run(10).status.stable.uri == uri("1")
+        assert "The undo" not in console.read(ADDRESS)["status"] + console.read("/")["content"]
+
+
+@pytest.mark.slow
+def test_a_starting_candidate_gets_no_warning_about_missing_data(tmp_path):
+    with enter("starting", tmp_path) as (_, console):
+        page = console.read(ADDRESS)["content"]
+        assert "all-clear" in console.read("/")
+    assert "churn/2 is starting" in page
+    assert not re.search("not judged|No data", page)
+
+
+@pytest.mark.slow
+def test_a_promoted_model_keeps_the_picture_of_its_comparison(tmp_path):
+    with enter("baking", tmp_path) as (_, console):
+        assert console.read(ADDRESS)["picture"].startswith("Candidate against stable Gate quality")
+        assert "Inconclusive" not in console.read("/")["rows"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("path", ["/audit", f"{ADDRESS}/history"])
+def test_a_command_that_repeats_a_page_or_a_button_is_folded(tmp_path, path):
+    with enter("rollback", tmp_path) as (_, console):
+        text = console.get(path).text
+    assert "sluice audit" in text
+    assert "sluice audit" not in re.sub(r"(?s)<details.*?</details>", "", text)

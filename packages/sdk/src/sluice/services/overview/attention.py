@@ -21,6 +21,7 @@ from sluice_kube.resources import Object, name_of, namespace_of
 from sluice.services.monitor.summary import describe_client_harm, describe_subsided
 from sluice.services.rollouts.countdown import Countdown
 from sluice.services.rollouts.endings import describe_exposure, describe_reason
+from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.phrases import TOO_SLOW
@@ -208,6 +209,12 @@ class Inspection:
     def _check_rollback(self) -> Iterator[Finding]:
         status = self._status
         ending: Object
+        if undo := find_failed_undo(self._body):
+            ending = undo.attempt
+            topic = Topic.WARNING if ending.get("code") == "UserAction" else Topic.STALLED
+            found = self._find(topic, undo.sentence, ending["cause"], ending.get("endedAt"))
+            yield replace(found, key="undo")
+            return
         if retreat := status.get("retreat"):
             if retreat["outcome"] not in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
                 return

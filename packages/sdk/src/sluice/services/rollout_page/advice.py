@@ -11,6 +11,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
+from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import needs_labels, suspects_harm
 from sluice.services.rollouts.holds import Remedy, Wait
 from sluice.services.rollouts.log_only import advise_on_logs
@@ -66,6 +67,8 @@ def choose_advice(
     if is_slow and usual == Advice():
         usual = Advice(text=f"{TOO_SLOW}.")
     usual = _require_approval(view, usual)
+    if undo := find_failed_undo(snapshot.body):
+        usual = Advice(text="Fix the cause, then repeat the undo:", words=undo.words)
     return Advice(link="incident") if any(one.topic is Topic.DEGRADED for one in alerts) else usual
 
 

@@ -18,6 +18,7 @@ from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
+from sluice.services.rollouts.failed_undo import FailedUndo
 from sluice.services.rollouts.holds import Wait
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
 from sluice.services.rollouts.status import PENDING_MESSAGE, UNATTENDED_TEXT
@@ -100,7 +101,12 @@ def describe_stopped(
 
 
 def describe_status(
-    view: RolloutView, status: Status, wait: Wait, record: AttemptRecord, tiles: Sequence[GateTile]
+    view: RolloutView,
+    status: Status,
+    wait: Wait,
+    record: AttemptRecord,
+    tiles: Sequence[GateTile],
+    undo: FailedUndo | None = None,
 ) -> Headline:
     """Describe the current state of a deployment. `view` has the phase that users see."""
     message = name_models(view, view["message"])
@@ -122,7 +128,11 @@ def describe_status(
         return Headline("warn", f"{held} {state}. {traffic}".rstrip(), unmet)
     if status.on_trial:
         return _describe_trial(view, status, wait, message, tiles)
-    return _describe_other(view, status, describe_ending(record, tiles), tiles)
+    return (
+        Headline("warn", undo.sentence, [name_models(view, undo.attempt["cause"])])
+        if undo and not describe_overturned(view)
+        else _describe_other(view, status, describe_ending(record, tiles), tiles)
+    )
 
 
 def _is_stalled(condition: dict[str, str]) -> bool:

@@ -38,7 +38,8 @@ from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
-from sluice.services.rollouts.gate_line import fold_gates
+from sluice.services.rollouts.failed_undo import find_failed_undo
+from sluice.services.rollouts.gate_line import fold_gates, is_starting
 from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
@@ -80,7 +81,9 @@ class AttemptPage:
         drawn = [one for one in self.tiles if one.chart and one.status.get("estimate") is not None]
         findings = (one for one in drawn if one.is_deciding or one.concern)
         comparisons = (one for one in drawn if one.compares and not one.is_quiet)
-        return next(chain(findings, comparisons, (one for one in drawn if one.is_awaited)), None)
+        awaited = (one for one in drawn if one.is_awaited)
+        proofs = (one for one in drawn if one.compares and one.line.tone == "good")
+        return next(chain(findings, comparisons, awaited, proofs), None)
 
     @property
     def quiet_gates(self) -> str:
@@ -177,7 +180,9 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         headline = (
             describe_stopped(view, record, page.tiles)
             if view["phase"] == STOPPED
-            else describe_status(view, status, snapshot.wait, record, page.tiles)
+            else describe_status(
+                view, status, snapshot.wait, record, page.tiles, find_failed_undo(body)
+            )
         )
     else:
         page = build_attempt_page(record)
@@ -207,10 +212,17 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
         revisions=_list_revisions(view) if is_current and not view.get("logOnly") else (),
-        notes=list_notes(view) if "conditions" in view else (),
+        notes=_list_notes(body, view) if "conditions" in view else (),
         history=history,
         last_rollback=history[0] if is_later and not record.is_log_only else None,
     )
+
+
+def _list_notes(body: Object, view: RolloutView) -> list[tuple[str, Plain]]:
+    """Omit what the gates could not judge while the candidate is still starting."""
+    early = {"NoLabels", "NoQualityData", "NoSkewData", "TooFewRows"}
+    hidden = early if is_starting(body.get("status") or {}) else set()
+    return [(label, one) for label, one in list_notes(view) if one["reason"] not in hidden]
 
 
 def _list_alerts(rollouts: Rollouts, body: Object, view: RolloutView) -> list[Finding]:

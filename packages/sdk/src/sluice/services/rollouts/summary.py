@@ -11,6 +11,7 @@ from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, P
 from sluice_kube.resources import Object, name_of
 
 from sluice.services.installation.base_url import describe_base_url
+from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import (
     GateLine,
     describe_gate,
@@ -205,29 +206,16 @@ def _describe_evaluation(snapshot: Snapshot) -> list[str]:
 
 def _describe_failed_undo(snapshot: Snapshot) -> list[str]:
     """Return why the model that an undo has rejected is still stable, if it is."""
-    status = snapshot.body["status"]
-    last, stable = (status.get("history") or [{}])[-1], status.get("stable") or {}
-    if (
-        status["phase"] == DEGRADED
-        or last.get("outcome") != Outcome.ROLLED_BACK
-        or last["revision"]["name"] != status.get("undoTarget", {}).get("name")
-        or stable.get("name") not in status.get("rejected", ())
-    ):
-        return []
-    lead = (
-        f"The undo to {_name(last['revision'])} failed, so {_name(stable)} still serves all"
-        " requests."
-    )
-    return [lead, name_models(snapshot.view, last["cause"])]
+    undo = find_failed_undo(snapshot.body)
+    return [undo.sentence, name_models(snapshot.view, undo.attempt["cause"])] if undo else []
 
 
 def _repeat_undo(snapshot: Snapshot) -> NextAction | None:
-    """A failed undo has rejected its target, so another one requires `--force`."""
-    is_idle = snapshot.view["phase"] == Phase.HEALTHY and is_up_to_date(snapshot.body)
-    if not (is_idle and _describe_failed_undo(snapshot)) or _find_held(snapshot.body["status"]):
+    view, undo = snapshot.view, find_failed_undo(snapshot.body)
+    is_idle = view["phase"] in {Phase.HEALTHY, Phase.ROLLED_BACK} and is_up_to_date(snapshot.body)
+    if undo is None or not is_idle:
         return None
-    words = ("rollout", "undo", snapshot.view["name"], "--force")
-    return NextAction("fix the cause, then repeat the undo", words)
+    return NextAction("fix the cause, then repeat the undo", undo.words)
 
 
 def _describe_idle(snapshot: Snapshot) -> str:
