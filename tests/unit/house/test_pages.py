@@ -102,7 +102,8 @@ def test_the_runbook_has_an_entry_for_each_name(name: str) -> None:
     told = chapter(ROOT / "docs" / "operations" / "runbook.md", name)
     entries = dict(re.findall(r"^### (\w+)\n(.+)", told, re.MULTILINE))
     reference = chapter(ROOT / "docs" / "reference" / "conditions-and-events.md", name)
-    assert set(re.findall(r"^\| `(\w+)`", reference, re.MULTILINE)) == entries.keys()
+    rows = r"^\| `(\w+)`(?! \| Normal \|)"  # a normal event needs no response
+    assert set(re.findall(rows, reference, re.MULTILINE)) == entries.keys()
     assert all(len(said) > 20 for said in entries.values())
 
 

@@ -1,6 +1,6 @@
 """Replaces counts of requests with the gateway's counts of users, once requests name their users.
 
-`gateway/users.lua` publishes the counters, and docs/internals/evidence.md lists them.
+`gateway/users.lua` publishes the counters.
 """
 
 from collections import Counter

@@ -1,7 +1,7 @@
 """Scores a micro-batch of stream records, each of which succeeds or fails on its own.
 
-The protocol is described in docs/internals/stream-scoring.md. The predictions are not sent to the
-ledger from here, because only the scorer knows which of them it has delivered.
+The predictions are not sent to the ledger from here, because only the scorer knows which of them it
+has delivered.
 """
 
 import time
