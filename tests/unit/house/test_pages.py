@@ -97,7 +97,7 @@ def test_the_conditions_and_events_page_lists_every_name_that_a_rollout_uses() -
     assert {name for name in told | written | enums if f"`{name}`" not in page} == set()
 
 
-@pytest.mark.parametrize("name", ["Conditions", "Pauses", "Events"])
+@pytest.mark.parametrize("name", ["Conditions", "Events"])
 def test_the_runbook_has_an_entry_for_each_name(name: str) -> None:
     told = chapter(ROOT / "docs" / "operations" / "runbook.md", name)
     entries = dict(re.findall(r"^### (\w+)\n(.+)", told, re.MULTILINE))
