@@ -37,7 +37,7 @@ from support.console.situations import RARE_SITUATIONS, SITUATIONS  # noqa: E402
 
 SCREENS: Final = {"desktop": (1360, 850), "phone": (390, 844)}
 COLUMNS: Final = 100
-HEIGHTS: Final = {"overview": 1000, "rollout": 1490, "approval": 710, "monitor": 930}
+HEIGHTS: Final = {"overview": 974, "rollout": 1470, "approval": 840, "monitor": 930}
 """How many pixels of each screenshot the docs show."""
 
 
