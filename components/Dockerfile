@@ -57,6 +57,7 @@ COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/bin:$PATH \
     SPARK_HOME=/opt/sluice/lib/python3.11/site-packages/pyspark \
     HOME=/tmp \
+    USER=sluice \
     LANG=C.UTF-8 \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONSAFEPATH=1 \

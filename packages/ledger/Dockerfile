@@ -27,6 +27,7 @@ RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv
 COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/bin:$PATH \
     HOME=/tmp \
+    USER=sluice \
     LANG=C.UTF-8 \
     PYTHONDONTWRITEBYTECODE=1 \
     PYTHONSAFEPATH=1 \

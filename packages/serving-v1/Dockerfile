@@ -43,6 +43,7 @@ RUN --mount=type=cache,target=/var/cache/uv --mount=type=bind,from=uv,source=/uv
 COPY --from=build /opt/sluice/ /opt/sluice/
 ENV PATH=/opt/sluice/serving-v1/bin:$PATH \
     HOME=/tmp \
+    USER=sluice \
     LANG=C.UTF-8 \
     ORT_DISABLE_TELEMETRY=1 \
     PYTHONDONTWRITEBYTECODE=1 \

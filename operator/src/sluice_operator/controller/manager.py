@@ -124,6 +124,8 @@ class Operator:
     """The number of active rollouts at the last lease check."""
     _unwatched: tuple[Kind, ...] = ()
     """The governance kinds that are polled, because the permission to watch them is missing."""
+    _watch_failure: tuple[str, float] = ("", 0.0)
+    """Why the watch keeps failing, and until when that counts without another failure."""
     _stop: threading.Event = field(default_factory=threading.Event)
     _stepped: threading.Event = field(default_factory=threading.Event)
     """Set after each check of the lease."""
@@ -299,6 +301,9 @@ class Operator:
             except Exception as error:  # noqa: BLE001 - a new watch may succeed after any error
                 _log.warning("The watch on the API server failed and will restart: %r", error)
                 self._find_unwatched()
+                if pause >= LONGEST_PAUSE_SECONDS:
+                    until = time.monotonic() + 2 * LONGEST_PAUSE_SECONDS
+                    self._watch_failure = f"the watch keeps failing: {error!r}", until
             lasted = time.monotonic() - begun
             pause = FIRST_PAUSE_SECONDS if lasted > LONGEST_PAUSE_SECONDS else pause * 2
             self._stop.wait(min(pause, LONGEST_PAUSE_SECONDS))
@@ -436,5 +441,8 @@ class Operator:
         return ""
 
     def readiness_error(self) -> str:
-        """Return why this replica cannot lead yet, or "" if it is ready."""
+        """Return why this replica cannot lead, or "" if it is ready."""
+        problem, until = self._watch_failure
+        if time.monotonic() < until:
+            return problem
         return "" if self._prepared else NOT_READY

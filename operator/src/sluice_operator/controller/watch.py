@@ -174,6 +174,7 @@ async def watch(
             registry=registry,
             settings=kopf_settings(),
             standalone=True,
+            identity="sluice",  # kopf's default needs a user name, which an assigned ID lacks
             clusterwide=not namespaces,
             namespaces=namespaces,
             stop_flag=ended,  # not `stop`: kopf could not release it if it exits on its own

@@ -1,6 +1,8 @@
 """A failed watch restarts and detects the objects that were deleted in the meantime."""
 
+import getpass
 from collections.abc import Iterator
+from contextlib import contextmanager
 from threading import Thread
 
 import pytest
@@ -8,6 +10,7 @@ from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import DEPLOYMENT_LABEL, MODEL_DEPLOYMENT, ROLLOUT_ACTION, SELDON_MODEL
+from sluice_operator.controller import manager
 from sluice_operator.controller.manager import Operator
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
@@ -29,8 +32,14 @@ def server() -> WatchedServer:
 
 @pytest.fixture(scope="module")
 def operator(server: WatchedServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    """Provide an operator that watches but never leads. The tests inspect its cache."""
-    with serving(server, tmp_path_factory.mktemp("watch")) as kubeconfig:
+    with run_operator(server, tmp_path_factory.mktemp("watch")) as one:
+        yield one
+
+
+@contextmanager
+def run_operator(server, folder) -> Iterator[Operator]:
+    """Run an operator that watches but never leads. The tests inspect its cache."""
+    with serving(server, folder) as kubeconfig:
         cluster, world = KubernetesClient(login(kubeconfig)), World()
         one = Operator(
             settings=Settings(identity="me", kubeconfig=kubeconfig, health_port=0, metrics_port=0),
@@ -49,9 +58,11 @@ def operator(server: WatchedServer, tmp_path_factory: pytest.TempPathFactory) ->
         )
         thread = Thread(target=one.run)
         thread.start()
-        yield one
-        one.stop()
-        thread.join(timeout=WITHIN)
+        try:
+            yield one
+        finally:
+            one.stop()
+            thread.join(timeout=WITHIN)
         assert not thread.is_alive()
 
 
@@ -95,3 +106,24 @@ def test_the_watch_uses_the_server_name_and_the_user_of_the_kubeconfig(server, o
     eventually(lambda: server.is_watched(MODEL_DEPLOYMENT), within=WITHIN)
     seen = {(one["Impersonate-User"], *one.get_all("Impersonate-Group")) for one in server.headers}
     assert seen == {("jo", "ml", "ops")}
+
+
+def refuse(*_, **__):
+    raise KeyError("uid not found")
+
+
+def test_the_watch_needs_no_user_name(tmp_path, monkeypatch):
+    monkeypatch.setattr(getpass, "getuser", refuse)
+    server = WatchedServer(kinds=(*WATCHED_KINDS, CRD, NAMESPACE))
+    with run_operator(server, tmp_path):
+        eventually(lambda: server.is_watched(MODEL_DEPLOYMENT), within=WITHIN)
+
+
+def test_an_operator_is_not_ready_while_its_watch_keeps_failing(tmp_path, monkeypatch):
+    server, watch = WatchedServer(kinds=(*WATCHED_KINDS, CRD, NAMESPACE)), manager.watch
+    monkeypatch.setattr(manager, "LONGEST_PAUSE_SECONDS", 0.5)
+    monkeypatch.setattr(manager, "watch", refuse)
+    with run_operator(server, tmp_path) as operator:
+        eventually(lambda: "uid not found" in operator.readiness_error(), within=WITHIN)
+        monkeypatch.setattr(manager, "watch", watch)
+        eventually(lambda: "watch" not in operator.readiness_error(), within=WITHIN)
