@@ -2,6 +2,7 @@
 
 import io
 import json
+import subprocess
 import tarfile
 from dataclasses import replace
 
@@ -45,10 +46,19 @@ def test_a_repository_that_includes_its_registry_is_unchanged(repository):
     assert pod["containers"][0]["image"].startswith(f"{repository}:")
 
 
-def test_with_ipv6_the_gateway_and_mlflow_listen_on_it():
+@pytest.mark.parametrize(("address", "host"), [("fd00::4", "::"), ("10.244.0.4", "0.0.0.0")])
+def test_with_ipv6_mlflow_listens_on_the_family_of_its_pod(address, host, tmp_path):
+    (server,) = dict(pods(rendered(ADAPTED)))["Deployment sluice-mlflow"]["containers"]
+    (tmp_path / "mlflow").symlink_to("/bin/echo")
+    environment = {"PATH": f"{tmp_path}:/bin", "POD_IP": address}
+    command = [*server["command"], *server["args"]]
+    words = subprocess.check_output(command, env=environment, text=True).split()
+    assert words[:3] == ["server", f"--host={host}", "--port=5000"]
+
+
+def test_with_ipv6_the_gateway_listens_on_it():
     found = {name: json.dumps(pod) for name, pod in pods(rendered(ADAPTED))}
     assert found["Deployment sluice-operator"].count("SLUICE_GATEWAY_IPV6") == 1
-    assert "--host=::" in found["Deployment sluice-mlflow"]
     assert "0.0.0.0" not in found["Deployment sluice-gateway"]
     archive = build_config({}, require_access=False, has_ipv6=True).archive
     with tarfile.open(fileobj=io.BytesIO(archive)) as tar:

@@ -59,9 +59,15 @@ spec:
         - name: mlflow
           image: {{ include "sluice.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- if (.Values.global).ipv6 }}
+          # MLflow listens on one family only. Probes and Services use that of the Pod's first address.
+          command: [sh, -c, 'case $POD_IP in *:*) host=:: ;; *) host=0.0.0.0 ;; esac; exec mlflow server --host=$host "$@"', mlflow]
+          args:
+          {{- else }}
           command: [mlflow, server]
           args:
-            - {{ if (.Values.global).ipv6 }}"--host=::"{{ else }}--host=0.0.0.0{{ end }}
+            - --host=0.0.0.0
+          {{- end }}
             - --port=5000
             - --workers={{ .Values.workers }}
             - --backend-store-uri={{ $database }}
@@ -71,6 +77,9 @@ spec:
             - --allowed-hosts={{ join "," $hosts }}
             - --cors-allowed-origins={{ concat $origins .Values.allowedOrigins | join "," }}
           env:
+            {{- if (.Values.global).ipv6 }}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            {{- end }}
             - {name: HOME, value: /tmp}
             - {name: MLFLOW_DISABLE_TELEMETRY, value: "true"}
             - {name: PGPASSWORD, valueFrom: {{ $password }}}
