@@ -2,10 +2,12 @@
 
 import json
 import shutil
+import signal
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import cloudpickle
@@ -375,3 +377,26 @@ def test_a_server_without_a_probe_exits_when_its_model_is_stuck(host, moody, tmp
 
         eventually(ask_until_ended, within=60)
         assert_message(alone.critical_message, "loans")
+
+
+@pytest.mark.integration
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports when data arrived")
+def test_a_compiled_model_drops_a_backlog_that_is_older_than_its_timeout(
+    compiled, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("SLUICE_TIMEOUT_SECONDS", "1")
+    seal_loans(package := shutil.copytree(compiled, tmp_path / "package"))
+    with (
+        running(Server(folder=tmp_path, package=package, digest="", is_forked=False)) as alone,
+        closing(HTTPConnection("127.0.0.1", alone.client.base_url.port)) as connection,
+    ):
+        alone.process.send_signal(signal.SIGSTOP)
+        try:
+            headers = {"content-type": "application/json"}
+            connection.request("POST", "/v2/models/loans/infer", json.dumps(one_loan()), headers)
+            time.sleep(1.2)
+        finally:
+            alone.process.send_signal(signal.SIGCONT)
+        response = connection.getresponse()
+        assert (response.status, response.getheader("retry-after")) == (503, "1")
+        assert alone.infer(one_loan()).is_success

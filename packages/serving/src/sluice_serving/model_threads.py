@@ -122,9 +122,7 @@ class ModelThreads:
             async with asyncio.timeout(seconds):
                 return await self._take_turn()
         except TimeoutError:
-            raise OverloadedModelError(
-                f"the request waited {seconds:g} s, but the model was still busy", code="ModelBusy"
-            ) from None
+            raise build_busy_error(seconds) from None
         finally:
             self._waiting -= 1
 
@@ -169,6 +167,13 @@ class ModelThreads:
             worker.calls.put(None)
         else:
             self._idle.append(worker)
+
+
+def build_busy_error(seconds: float) -> OverloadedModelError:
+    """Return the error for a request that has waited too long for its turn."""
+    return OverloadedModelError(
+        f"the request waited {seconds:g} s, but the model was still busy", code="ModelBusy"
+    )
 
 
 async def shield_quietly(work: Awaitable[Result]) -> Result:

@@ -6,12 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from math import ceil, inf
 
+from sluice_serving.admission import QUEUED_SECONDS
 from sluice_serving.errors import FeaturesUnavailableError, MissedDeadlineError
 from sluice_serving.feature_lookup import CompletedInputs, FeatureLookup
 from sluice_serving.limits import check_rows
 from sluice_serving.messages import Request
 from sluice_serving.model_service import ModelService, PredictedRows
-from sluice_serving.model_threads import ModelThreads, shield_quietly
+from sluice_serving.model_threads import ModelThreads, build_busy_error, shield_quietly
 from sluice_serving.record_batch import BatchScorer, RecordBatch, ScoredBatch
 from sluice_serving.request_id import RequestIdentity
 
@@ -64,6 +65,9 @@ class Scheduler:
         if service.lookup is not None:
             inputs = await self._look_up(service.lookup, request, identity, rows)
         if is_small and service.is_compiled:
+            # These calls queue in the event loop, where a long backlog would also fail the probes.
+            if QUEUED_SECONDS.get() > service.settings.timeout_seconds:
+                raise build_busy_error(service.settings.timeout_seconds)
             return service.predict(request, identity, inputs)
         threads = self._small if is_small else self._large
         seconds = service.settings.timeout_seconds * ceil(rows / ROWS_PER_TIMEOUT)
