@@ -63,6 +63,8 @@ class Users:
     client: httpx.Client
     deployment: str
     rate: float
+    burst: int = 1
+    """How many requests are sent at once. The rate counts them all."""
     region: str = COMMON
     token: str = ""
     _answers: list[Answer] = field(default_factory=list)
@@ -75,8 +77,9 @@ class Users:
         def send() -> None:
             due = time.monotonic()
             while not is_over.wait(due - time.monotonic()):
-                pool.submit(self._ask)
-                due += 1 / self.rate
+                for _ in range(self.burst):
+                    pool.submit(self._ask)
+                due += self.burst / self.rate
 
         with ThreadPoolExecutor(500) as pool:
             sender = pool.submit(send)

@@ -119,13 +119,16 @@ class Served:
 
 
 @contextmanager
-def install_cluster(folder: Path) -> Iterator[Cluster]:
+def install_cluster(folder: Path, *values: str, secrets: dict | None = None) -> Iterator[Cluster]:
     """Install on the node with both backends, unless `SLUICE_STACK_BACKEND` names one."""
     stack = Stack(kubeconfig=kubeconfig_in(folder))
     make_room()
     try:
+        for name, data in (secrets or {}).items():
+            head = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}
+            stack.apply(head | {"stringData": data})
         with (
-            install_stack(stack, *SETTINGS) as gateway,
+            install_stack(stack, *SETTINGS, *values) as gateway,
             Site(stack=stack).connect("sluice-ledger") as ledger,
         ):
             stack.await_ready()

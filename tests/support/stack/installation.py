@@ -56,6 +56,8 @@ class Stack:
     namespace: str = NAMESPACE
     values: tuple[str, ...] = ("values.yaml",)
     """Files in tests/e2e/stack that override the profile."""
+    database: str = "sluice-postgresql-0"
+    """The Pod of the ledger's database."""
     seconds: dict[str, float] = field(default_factory=dict)
 
     @contextmanager
@@ -143,10 +145,10 @@ class Stack:
         path = f"/api/v1/namespaces/{self.namespace}/pods/{name}/eviction"
         kubectl("create", "--raw", path, "-f", "-", stdin=json.dumps(body))
 
-    def query_ledger(self, query: str, pod: str = "sluice-postgresql-0") -> list[str]:
+    def query_ledger(self, query: str, pod: str = "") -> list[str]:
         """Query the database directly, bypassing the service."""
         psql = ("psql", "-U", "postgres", "-d", "ledger", "-Atc", query)
-        return kubectl("exec", "-n", self.namespace, pod, "--", *psql).splitlines()
+        return kubectl("exec", "-n", self.namespace, pod or self.database, "--", *psql).splitlines()
 
     def run_job(self, verb: str, outcome: str = "Complete") -> str:
         """Run a Job from one of the chart's CronJobs, check its outcome and return its log."""

@@ -13,14 +13,12 @@ candidates. Writes build/bench/autoscaling-RELEASE.json, and exits with 1 if a r
 """
 
 import argparse
-import json
 import os
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -28,7 +26,6 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).parents[3] / "tests"))
 
 import pandas as pd
-import yaml
 from claims import write_result
 from support.eventually import eventually  # type: ignore[import-not-found]
 from support.gateway.users import (  # type: ignore[import-not-found]
@@ -39,8 +36,7 @@ from support.gateway.users import (  # type: ignore[import-not-found]
     install_stack,
     upload_model,
 )
-from support.house import ROOT, version  # type: ignore[import-not-found]
-from support.stack.image_pod import STRICT, kubectl  # type: ignore[import-not-found]
+from support.stack.image_pod import kubectl  # type: ignore[import-not-found]
 from support.stack.installation import (  # type: ignore[import-not-found]
     BACKEND,
     HAS_SELDON,
@@ -51,7 +47,10 @@ from support.stack.installation import (  # type: ignore[import-not-found]
     make_room,
     take_away,
 )
-from support.stack.metrics_api import API, PORT  # type: ignore[import-not-found]
+from support.stack.metrics_adapter import (  # type: ignore[import-not-found]
+    API_SERVICE,
+    serve_metrics,
+)
 from support.stack.training import Trainer  # type: ignore[import-not-found]
 
 NAME = "scaled"
@@ -63,8 +62,6 @@ LOW_RATE, HIGH_RATE = 1.0, 5.0
 HALF = {"type": "Canary", "ungated": True, "steps": [{"setWeight": 50}, {"pause": {}}]}
 SETTLE_SECONDS = 10
 """The wait after a stage, to catch errors that its last change causes."""
-GROUP, VERSION = API.split("/")
-API_SERVICE = f"{VERSION}.{GROUP}"
 
 
 @dataclass(kw_only=True)
@@ -189,56 +186,6 @@ def wait(rows: pd.DataFrame) -> pd.DataFrame:
     """Sleep, to simulate the work of one model call."""
     time.sleep(MODEL_SECONDS)
     return rows
-
-
-@contextmanager
-def serve_metrics(stack: Stack) -> Iterator[None]:
-    """Start the fake metrics server and register it as the external metrics API."""
-    name = "metrics-api"
-    values = yaml.safe_load((ROOT / "helm" / "prometheus" / "adapter.values.yaml").read_text())
-    command = f"openssl req -x509 -newkey rsa:2048 -nodes -subj /CN={name} -keyout -".split()
-    files = {
-        "values.json": json.dumps(values),
-        "tls.pem": subprocess.run(command, capture_output=True, text=True, check=True).stdout,
-        "main.py": (ROOT / "tests" / "support" / "stack" / "metrics_api.py").read_text(
-            encoding="utf-8"
-        ),
-    }
-    container = {
-        "name": name,
-        "image": f"sluice-operator:{version()}",
-        "command": ["python", "/config/main.py"],
-        "securityContext": STRICT,
-        "volumeMounts": [{"name": name, "mountPath": "/config"}],
-    }
-    pod = {
-        "containers": [container],
-        "volumes": [{"name": name, "secret": {"secretName": name}}],
-        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
-        "terminationGracePeriodSeconds": 1,
-    }
-    head = {"apiVersion": "v1", "metadata": {"name": name, "labels": {"app": name}}}
-    stack.apply(head | {"kind": "Secret", "stringData": files})
-    stack.apply(head | {"kind": "Pod", "spec": pod})
-    stack.apply(
-        head | {"kind": "Service", "spec": {"selector": {"app": name}, "ports": [{"port": PORT}]}}
-    )
-    spec = {
-        "group": GROUP,
-        "version": VERSION,
-        "service": {"namespace": NAMESPACE, "name": name, "port": PORT},
-        "insecureSkipTLSVerify": True,
-        "groupPriorityMinimum": 100,
-        "versionPriority": 100,
-    }
-    kind = {"apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService"}
-    stack.apply(kind | {"metadata": {"name": API_SERVICE}, "spec": spec})
-    try:
-        kubectl("wait", "apiservice", API_SERVICE, "--for=condition=Available", "--timeout=2m")
-        yield
-    finally:
-        kubectl("delete", "apiservice", API_SERVICE)
-        kubectl("delete", "pod,service,secret", name, "-n", NAMESPACE)
 
 
 if __name__ == "__main__":
