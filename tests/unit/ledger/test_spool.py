@@ -5,6 +5,7 @@ import subprocess
 import sys
 import textwrap
 import threading
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -205,6 +206,14 @@ def test_a_file_is_adopted_only_after_its_writer_is_gone(tmp_path):
     assert other.segments() == ()
     spool.seal()
     assert eventually(other.segments)
+
+
+def test_a_small_spool_exceeds_its_limit_by_less_than_a_tenth(tmp_path):
+    spool, rows = Spool(tmp_path, max_bytes=500_000), [answered(f"r{one}") for one in range(20)]
+    with suppress(SpoolError):
+        while True:
+            spool.write(rows)
+    assert 400_000 < sum(one.stat().st_size for one in tmp_path.iterdir()) < 550_000
 
 
 def test_writers_share_a_size_limit_and_resume_after_a_delivery(tmp_path):

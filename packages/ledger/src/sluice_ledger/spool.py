@@ -214,10 +214,11 @@ class Spool:
     def __init__(
         self, folder: Path, segment_bytes: int = SEGMENT_BYTES, *, max_bytes: int = 0
     ) -> None:
-        """With `max_bytes`, act as a full disk at that size, plus one segment for each writer."""
+        """With `max_bytes`, act as a full disk at that size, plus a sixteenth for each writer."""
         self._max_bytes = max_bytes
         self._folder = folder
-        self._segment_bytes = segment_bytes
+        # The room is checked once per segment, which can grow to twice this size.
+        self._segment_bytes = min(segment_bytes, max_bytes // 32 or segment_bytes)
         self._open: Segment | None = None
         self._lock = threading.Lock()
         self.written = threading.Event()
