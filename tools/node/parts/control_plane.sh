@@ -7,6 +7,8 @@ kubectl() { # kubectl ARGUMENT...: as the administrator
 
 become_kubectl() { # become_kubectl ARGUMENT...: exec kubectl, so that Ctrl-C reaches only it
   [ -f "$STATE/admin.kubeconfig" ] || fail "there is no node yet: create one with 'node up'"
+  # Without the link, the node's address would be routed to another machine.
+  [ -e "/sys/class/net/$CLUSTER" ] || fail "the node is down: start it with 'node up'"
   exec "$BIN/kubectl" --kubeconfig "$STATE/admin.kubeconfig" "$@"
 }
 
