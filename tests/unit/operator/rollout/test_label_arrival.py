@@ -65,7 +65,7 @@ def test_chargebacks_count_after_their_maturity_without_a_timeout(flags, outcome
     pairs = report_positives(binary(flags=flags), 50 * DAY)
     rollout = Rollout(pairs, ACCURACY | CHARGEBACKS, CLASSIFY).wait(59 * DAY)
     assert (rollout.outcome, rollout.evidence.samples) == ("Shadowing", 0)
-    assert "once they are 1440h old" in rollout.status.message
+    assert "once they are 60d old" in rollout.status.message
     assert rollout.wait(2 * DAY).outcome == outcome
 
 

@@ -2,7 +2,7 @@
 
 from datetime import timedelta
 
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.message import Message
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
@@ -93,11 +93,11 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
     usable = _read(test, evidence)
     match paired.problem:
         case LabelProblem.IMMATURE:
-            age = format_duration(timedelta(seconds=test.maturity))
+            age = format_with_days(timedelta(seconds=test.maturity))
             received = format_count(round(usable.total[table.RECEIVED]), "label")
             text = f"predictions count once they are {age} old ({received} received so far)"
         case LabelProblem.PROVISIONAL:
-            age = format_duration(timedelta(seconds=paired.tally.correction_delay))
+            age = format_with_days(timedelta(seconds=paired.tally.correction_delay))
             text = (
                 f"{format_count(paired.corrections, 'label')} changed up to {age} after the"
                 " prediction, so predictions count once they are twice as old; set labels.maturity"
