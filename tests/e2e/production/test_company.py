@@ -82,9 +82,9 @@ def serve(cluster, name, uri="", policy=AT_ONCE, **model) -> Iterator[Served]:
 
 
 @contextmanager
-def losing_nothing(served, record) -> Iterator[Load]:
-    cluster = served.cluster
-    load = Load(stack=cluster.stack, users=served.create_users(), ledger=cluster.ledger)
+def losing_nothing(served, record, region=COMMON) -> Iterator[Load]:
+    cluster, users = served.cluster, served.create_users(region=region)
+    load = Load(stack=cluster.stack, users=users, ledger=cluster.ledger, label=str(TRUTH[region]))
     with load.running():
         yield load
     record("load", figures := load.summarize())
@@ -266,7 +266,7 @@ def test_a_full_spool_costs_no_request_and_counts_what_it_drops(cluster, record_
         query = f"SELECT count(*) FROM prediction WHERE deployment LIKE '%{served.name}'"
         return int(cluster.stack.query_ledger(query)[0])
 
-    with serve(cluster, "spooled") as served, (users := served.create_users()).running():
+    with serve(cluster, "outage") as served, (users := served.create_users()).running():
         (server,), sent = list_servers(served), 0
         scale_ledger(0)
         try:
@@ -290,12 +290,14 @@ def test_a_standby_is_promoted_during_a_rollout(cluster, record_property):
     """This test removes the bundled database, so it is the last."""
     gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "minSamples": 1500}
     steps = [{"mirror": {"percent": 100}}, {"analysis": {"gates": ["quality"]}}]
+    steps += [{"mirror": {"percent": 0}}, {"setWeight": 50}]
     policy = build_canary(gate) | {"strategy": {"type": "Canary", "steps": steps}}
     stack, candidate = cluster.stack, cluster.shelf.lay("successor")
     start_standby(stack)
     with (
         serve(cluster, "failover", policy=policy) as served,
         losing_nothing(served, record_property),
+        losing_nothing(served, record_property, "b"),
     ):
         served.apply(candidate, policy)
         served.until(lambda s: any(one.get("samples") for one in s.get("gates", ())))

@@ -27,6 +27,7 @@ class Load:
     stack: Stack
     users: Users
     ledger: httpx.Client
+    label: str = "1"
     answers: list[Answer] = field(default_factory=list)
     _labelled: int = 0
     """The number of answers whose labels the ledger has accepted."""
@@ -39,12 +40,12 @@ class Load:
         self.ledger.headers["authorization"] = f"Bearer {token}"
         is_over = threading.Event()
 
-        def label() -> None:
+        def submit() -> None:
             while not is_over.wait(1.0):
                 self._submit_labels()
 
         with ThreadPoolExecutor(1) as pool:
-            labeller = pool.submit(label)
+            labeller = pool.submit(submit)
             try:
                 with self.users.running():
                     self.await_successes()
@@ -89,7 +90,7 @@ class Load:
     def _submit_labels(self) -> bool:
         self.answers += self.users.take_answers()
         records = [
-            {"request_id": request_id, "label": "1", "at": time.time()}
+            {"request_id": request_id, "label": self.label, "at": time.time()}
             for request_id in _list_ids(self.answers[self._labelled :])
         ]
         try:
