@@ -174,7 +174,8 @@ async def watch(
             registry=registry,
             settings=kopf_settings(),
             standalone=True,
-            identity="sluice",  # kopf's default needs a user name, which an assigned ID lacks
+            # kopf's default needs a user name, which an assigned user ID lacks.
+            identity="sluice",  # type: ignore[arg-type]  # kopf does not export this NewType
             clusterwide=not namespaces,
             namespaces=namespaces,
             stop_flag=ended,  # not `stop`: kopf could not release it if it exits on its own
