@@ -16,6 +16,7 @@ import numpy as np
 import pytest
 from pydantic_core import to_json
 from sluice_ledger.api_types import COLUMNS
+from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_sample
@@ -651,3 +652,19 @@ def test_invalid_settings_are_refused_without_a_password(
         settings_of({f"SLUICE_LEDGER_{name}": value for name, value in values.items()})
 
     assert "hunter2" not in str(raised.value)
+
+
+def test_a_file_changes_its_size_whenever_rows_are_erased(tmp_path: Path) -> None:
+    """A restored copy is recognized by its size, although fewer rows can compress worse."""
+    (tmp_path / "archive").mkdir()
+    with ExitStack() as stack:
+        site = Site(tmp_path, "", stack)
+        ledger = site.open()
+        ledger.append_predictions(of_users())
+        ledger.flush_archive()
+    (file,) = site.folder.glob("*/*.parquet")
+    table = parquet.parse_file(file.read_bytes(), file.name)
+    versions = [parquet.format_file(table.slice(erased)) for erased in range(200)]
+
+    assert len(set(map(len, versions))) == len(versions)
+    assert parquet.parse_file(versions[7], file.name) == table.slice(7)

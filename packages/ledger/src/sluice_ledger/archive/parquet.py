@@ -143,7 +143,17 @@ def format_file(table: pa.Table) -> bytes:
     ) as writer:
         writer.write_table(table)
         writer.add_key_value_metadata(table.schema.metadata or {})
-    return bytes(output.getvalue())
+    return _mark_size(bytes(output.getvalue()), len(table))
+
+
+def _mark_size(content: bytes, rows: int) -> bytes:
+    """Pad a file before its footer, so that its size changes whenever a few rows are erased.
+
+    The archiver recognizes a restored copy by its size, and fewer rows can compress to as many
+    bytes. Readers find the footer from the end and the rows by their offsets, so they skip the gap.
+    """
+    footer = len(content) - 8 - int.from_bytes(content[-8:-4], "little")
+    return b"".join((content[:footer], bytes((rows - len(content)) % 256), content[footer:]))
 
 
 def parse_file(content: bytes, place: str, columns: Sequence[str] | None = None) -> pa.Table:
