@@ -7,7 +7,7 @@ RUN := $(UV) run --frozen --no-sync
 OWN_LOCKS := packages/serving packages/serving-v1
 # those environments keep the Python of the images if UV_PYTHON selects another one for the workspace
 IMAGE_PYTHON := $(if $(findstring 3.11,$(UV_PYTHON)),,UV_PYTHON=3.11)
-UNITS := $(patsubst %/src,%,$(wildcard */src packages/*/src))
+UNITS := $(patsubst %/src,%,$(wildcard */src apps/*/src packages/*/src))
 SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder --max-worker-restart 0 $(PYTEST_OPTIONS)

@@ -22,12 +22,12 @@ COPY packages/judge/ packages/judge/
 COPY operator/ operator/
 COPY components/ components/
 COPY pipelines/ pipelines/
-COPY packages/monitor/ packages/monitor/
-COPY packages/streams/ packages/streams/
+COPY apps/monitor/ apps/monitor/
+COPY apps/streams/ apps/streams/
 COPY client/ client/
-COPY packages/sdk/ packages/sdk/
-COPY packages/console/ packages/console/
-COPY packages/cli/ packages/cli/
+COPY apps/sdk/ apps/sdk/
+COPY apps/console/ apps/console/
+COPY apps/cli/ apps/cli/
 COPY packages/serving/ packages/serving/
 RUN --mount=type=cache,target=/var/cache/uv \
     /uv/sync --only-install-local --package sluice-components --package sluice-monitor --package sluice-cli --all-extras

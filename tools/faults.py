@@ -71,7 +71,7 @@ def main() -> None:
     data.read()
     if not data.measured_files():
         parser.error("there is no coverage data; run `make coverage`")
-    files = sorted([*Path().glob("*/src/**/*.py"), *Path().glob("packages/*/src/**/*.py")])
+    files = sorted([*Path().glob("*/src/**/*.py"), *Path().glob("*/*/src/**/*.py")])
     faults = [fault for file in files for fault in list_faults(file)]
     patches = []
     for fault in random.Random(given.seed).sample(faults, given.count):

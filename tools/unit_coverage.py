@@ -13,7 +13,7 @@ def main() -> None:
     coverage = Coverage()
     coverage.load()
     print("| unit | lines | branches |\n| --- | ---: | ---: |")
-    for source in sorted([*Path().glob("*/src"), *Path().glob("packages/*/src")]):
+    for source in sorted([*Path().glob("*/src"), *Path().glob("*/*/src")]):
         if (source.parent / "uv.lock").exists():  # its tests run in another environment
             continue
         coverage.json_report([str(file) for file in source.rglob("*.py")], outfile=str(REPORT))

@@ -24,10 +24,10 @@ from sluice_kube.login import login
 from sluice_kube.resources import CRD, EVENT, FIELD_MANAGER, LEASE, SELDON_EXPERIMENT, Kind
 from sluice_operator.backend.object_writer import ObjectWriter
 from sluice_operator.backend.objects import DesiredObject
+from sluice_operator.backend.seldon.version import V2
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import cluster_role, lease_role, missing_permissions
-from sluice_operator.seldon.version import V2
 from support.eventually import eventually
 from support.kube.control_plane import ControlPlane
 from support.kube.world import THING, definition

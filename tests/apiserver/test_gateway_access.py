@@ -23,6 +23,7 @@ from sluice_core.local.process import Process
 from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, SECRET, SELDON_MODEL, SELDON_SERVER, name_of
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import HostReader
 from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
@@ -30,7 +31,6 @@ from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import GATEWAY_SECRET
-from sluice_operator.local.free_ports import PortPool
 from support.charts.helm import alone, rendered
 from support.cli.command_line import sluice
 from support.cli.printed import find_line, find_numbers

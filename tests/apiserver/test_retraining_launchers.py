@@ -26,7 +26,7 @@ from sluice_monitor.retraining.job import (
 )
 from sluice_monitor.retraining.launcher import LaunchError, Report, Request, Task
 from sluice_monitor.retraining.process import ProcessLauncher
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.cli.printed import find_line
 from support.eventually import eventually
 from support.house import ROOT

@@ -11,7 +11,7 @@ from sluice_console.server import serve_console
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_ledger.url import open_ledger
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.console.browser import check_page, open_page, visit
 from support.ledger.review_rows import enqueue, fill, read_labels, review_row
 from support.local.audited_site import approve, build_site, continue_at

@@ -10,7 +10,7 @@ from sluice.services.monitor.view import read_views
 from sluice_components.project.load import load_project
 from sluice_console.server import serve_console
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, TRAINING_RUN
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.browser import PHONE, check_page, open_page, visit
 from support.console.watched import serve_churn, write_stream

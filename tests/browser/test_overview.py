@@ -4,7 +4,7 @@ from playwright.sync_api import expect
 from sluice.services.installation.target import Target
 from sluice_console.server import serve_console
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.console.browser import check_page, open_page
 from support.console.fleet import build_incident, simulate_fleet, store_fleet
 

@@ -12,8 +12,8 @@ from sluice.services.installation.target import Target
 from sluice.services.rollout_page.report import write_report
 from sluice_console.server import serve_console
 from sluice_core.phase import Phase
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from support.cli.demo_played import answer, taken_back

@@ -15,8 +15,12 @@ from sluice_core.api.server import Server
 from sluice_core.local.process import Process
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.resources import DEPLOYMENT, POD
+from sluice_operator.backend.kubernetes.relays import (
+    ALLOWED_ANNOTATION,
+    IMAGE_TEMPLATE,
+    URL_TEMPLATE,
+)
 from sluice_operator.kube.rbac import POD_TEMPLATE
-from sluice_operator.kubernetes.relays import ALLOWED_ANNOTATION, IMAGE_TEMPLATE, URL_TEMPLATE
 from support.charts.helm import WITHOUT_SELDON, HelmError, containers, named, profile, rendered
 from support.eventually import eventually
 from support.kube.workloads import WorkloadWorld

@@ -146,8 +146,8 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
     assert {"sluice/__init__.py", "sluice_serving/runtime.py"} <= set(names)
     templates = (
         path
-        for unit in ("console", "sdk", "ui")
-        for path in ROOT.glob(f"packages/{unit}/src/**/*.html")
+        for unit in ("apps/console", "apps/sdk", "packages/ui")
+        for path in ROOT.glob(f"{unit}/src/**/*.html")
     )
     assert {path.as_posix().rpartition("/src/")[2] for path in templates} <= set(names)
     assert [name for name in names if not (tmp_path / name).exists()] == []
@@ -156,9 +156,7 @@ def test_the_repository_installs_the_same_files_and_requirements_as_the_wheel(
 @pytest.mark.parametrize("folder", [ROOT, ROOT / "distribution"], ids=["root", "subdirectory"])
 def test_an_editable_installation_refers_to_the_checkout(folder, tmp_path) -> None:
     run(UV, "pip", "install", "--no-deps", "--target", tmp_path, "--editable", folder, cwd=ROOT)
-    assert (
-        str(ROOT / "packages" / "sdk" / "src") in (tmp_path / "sluice.pth").read_text().splitlines()
-    )
+    assert str(ROOT / "apps" / "sdk" / "src") in (tmp_path / "sluice.pth").read_text().splitlines()
 
 
 @pytest.mark.smoke

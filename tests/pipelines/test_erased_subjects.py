@@ -13,7 +13,7 @@ from sluice_components.workspace import lock_workspace
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_monitor.retraining.launcher import Request
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import Workspace, run_local
 from sluice_pipelines.verification import make_again

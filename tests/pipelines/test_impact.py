@@ -20,7 +20,7 @@ from sluice_components.project.load import load_project
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_monitor.retraining.fingerprints import take_fingerprints
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import run_local

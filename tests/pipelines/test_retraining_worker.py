@@ -15,7 +15,7 @@ from sluice_monitor.retraining.kubeflow import train_in_kubeflow
 from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
 from sluice_monitor.retraining.process import WORKER, build_local_retrainer
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_pipelines.errors import PipelineFailedError, explain_exception
 from sluice_pipelines.settings import ClusterSettings
 from support.data.training_projects import tumour_project, write_tumour_project

@@ -13,7 +13,7 @@ OWN_LOCKS = ("packages/serving", "packages/serving-v1")
 """Units with their own lock file, outside the workspace."""
 UNITS = tuple(
     path.parent.relative_to(ROOT).as_posix()
-    for path in sorted((*ROOT.glob("*/src"), *ROOT.glob("packages/*/src")))
+    for path in sorted((*ROOT.glob("*/src"), *ROOT.glob("*/*/src")))
 )
 """The folder of each Python package."""
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)

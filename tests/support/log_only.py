@@ -13,8 +13,8 @@ from sluice_core.types import Event
 from sluice_ledger.records import Label
 from sluice_ledger.server.local import serve_labels
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.interfaces import Clients
 
 CLASSES = {"response": {"classes": ["0", "1"]}}

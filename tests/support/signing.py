@@ -17,7 +17,7 @@ from sluice_core.signing.stage import (
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller.stage_signer import SWEEP_SECONDS
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.simulation.behaviour import Behaviour
 

@@ -23,7 +23,7 @@ FOLDERS = {
         "contracts/engine",
         "contracts/evidence",
         "contracts/gateway",
-        "contracts/laptop",
+        "contracts/local_mode",
         "contracts/registry",
         "contracts/seldon",
         "contracts/serving",

@@ -46,7 +46,7 @@ def monitor_rules() -> str:
         "retrainingRules": build_rules(monitor.RETRAINING_PERMISSIONS),
     }
     texts = "\n".join(_definition(f"monitor.{name}", rules) for name, rules in lists.items())
-    return f"{_mark('packages/monitor/src/sluice_monitor/server/rbac.py')}\n{texts}"
+    return f"{_mark('apps/monitor/src/sluice_monitor/server/rbac.py')}\n{texts}"
 
 
 def deploy_rules(chart: str) -> str:

@@ -34,5 +34,5 @@ def page() -> str:
     start, _, commands = _OPTIONS.sub(shorten, text).partition("\n## ")
     section = "## Shared options\n\n" + "\n".join(shared)
     return marked_page(
-        f"{start}\n{section}\n\n## {commands.rstrip()}\n", source="packages/cli/src/sluice_cli/"
+        f"{start}\n{section}\n\n## {commands.rstrip()}\n", source="apps/cli/src/sluice_cli/"
     )

@@ -31,7 +31,7 @@ A run in Kubeflow only has the code `RunFailed`. The log of its step has a line 
 
 def page() -> str:
     """Return the page, with the codes in alphabetical order."""
-    paths = (*ROOT.glob("*/src/**/*.py"), *ROOT.glob("packages/*/src/**/*.py"))
+    paths = (*ROOT.glob("*/src/**/*.py"), *ROOT.glob("*/*/src/**/*.py"))
     texts = (path.read_text(encoding="utf-8") for path in paths)
     codes = {code for text in texts for found in CODE.findall(text) for code in found if code}
     meanings = tomllib.loads((ROOT / MEANINGS).read_text(encoding="utf-8"))

@@ -15,6 +15,7 @@ VERSION: Final = r"\d+\.\d+\.\d+(?:-(?:dev|rc)\d+)?"
 _PROJECTS: Final = (
     "pyproject.toml",
     "*/pyproject.toml",
+    "apps/*/pyproject.toml",
     "packages/*/pyproject.toml",
     "tools/images/*/pyproject.toml",
 )

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import pytest
 from sluice_core.types import DesiredTraffic
-from sluice_operator.laptop.gateway_sync import GatewaySync
+from sluice_operator.local_mode.gateway_sync import GatewaySync
 from support.eventually import eventually
 from support.gateway.access_world import AccessWorld, list_bad_credentials, list_requests
 from support.gateway.identity_provider import IdentityProvider

@@ -14,8 +14,8 @@ import psutil
 import pytest
 from sluice_core.errors import PortTakenError, ServingEngineError
 from sluice_core.types import DesiredTraffic, Revision, Routes
-from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.engine import LocalEngine, LocalEngineConfig
+from sluice_operator.backend.local.free_ports import PortPool
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, EngineWorld, local_engine, standin_world
 from support.local.standin_runtime import StandInRuntime, behave, received, standin

@@ -11,9 +11,9 @@ import httpx
 import pytest
 from sluice_core.api.fallback import Fallback
 from sluice_core.api.outputs import Outputs
+from sluice_operator.backend.local.envoy_admin import EnvoyAdmin
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.gateway.fallback import STATS_TAGS, build_filters, build_route_config
-from sluice_operator.local.envoy_admin import EnvoyAdmin
-from sluice_operator.local.free_ports import PortPool
 from support.eventually import eventually
 from support.seldon.gateway import address, cluster, running_envoy
 

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 from sluice_core.api.fallback import Fallback
 from sluice_core.types import Arm, DesiredTraffic, GateQuery
+from sluice_operator.backend.local.envoy_config import GatewaySettings
 from sluice_operator.evidence.envoy import EnvoyEvidence
-from sluice_operator.local.envoy_config import GatewaySettings
 from support.eventually import eventually
 from support.local.engine_world import DEPLOYMENT, LOAN, standin_world
 from support.local.standin_runtime import behave, received

@@ -9,6 +9,7 @@ import httpx
 import pytest
 from sluice_core.api.fallback import Fallback
 from sluice_core.types import Arm, GateQuery
+from sluice_operator.backend.local.envoy_config import GatewaySettings
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings
@@ -17,7 +18,6 @@ from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import PreviewSettings
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.gateway.users import UserSplit
-from sluice_operator.local.envoy_config import GatewaySettings
 from support.eventually import eventually
 from support.gateway.pod import GatewayProcess
 from support.local.engine_world import DEPLOYMENT, standin_world

@@ -14,6 +14,8 @@ from sluice_core.api.access import RateLimits
 from sluice_core.api.backends import SERVER_PORT
 from sluice_core.api.fallback import Fallback
 from sluice_core.types import Routes
+from sluice_operator.backend.local.envoy import Envoy
+from sluice_operator.backend.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings
 from sluice_operator.gateway.fallback import build_route_config
@@ -23,8 +25,6 @@ from sluice_operator.gateway.server_routes import read_paths
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.gateway.upstreams import MAX_LARGE_COPIES, Upstreams
 from sluice_operator.gateway.users import UserSplit
-from sluice_operator.local.envoy import Envoy
-from sluice_operator.local.envoy_config import EnvoyLayout, GatewaySettings
 from support.eventually import eventually
 from support.gateway.access_world import bearer
 from support.gateway.identity_provider import IdentityProvider

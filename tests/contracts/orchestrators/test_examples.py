@@ -20,7 +20,7 @@ import pyarrow.parquet as pq
 import pytest
 import sluice
 from sluice_components.project.template import commented_template
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 from support.eventually import eventually
 from support.forking.interpreters import step_python
 from support.house import snippets

@@ -14,7 +14,7 @@ from sluice_core.types import ActionVerb
 from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_monitor.retraining.runs import create_run, list_runs
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.registry.alias_poller import MAX_SINGLE_LOOKUPS, AliasPoller, Subscription
 from sluice_operator.registry.interface import MAX_FAILURES
 from sluice_operator.registry.uri import RegisteredModel

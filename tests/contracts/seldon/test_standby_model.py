@@ -5,8 +5,8 @@ from contextlib import closing
 import httpx
 from sluice_core.api.fallback import Fallback
 from sluice_core.types import DesiredTraffic
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.gateway.fallback import build_filters, build_route_config, list_revisions
-from sluice_operator.local.free_ports import PortPool
 from support.eventually import eventually
 from support.local.engine_world import LOAN
 from support.seldon.double_engine import Driven

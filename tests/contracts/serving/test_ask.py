@@ -8,8 +8,8 @@ from uuid import UUID
 import httpx
 import pytest
 from sluice_cli.main import app
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, loans
 from typer.testing import CliRunner

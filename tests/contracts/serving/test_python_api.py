@@ -10,8 +10,8 @@ import pyarrow as pa
 import pytest
 import sluice
 from sluice_client import AsyncPredictor, Predictor
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.messages import raises
 from support.models.packages import loans
 

@@ -11,7 +11,7 @@ from sluice_core.types import DesiredTraffic
 from sluice_kube.errors import ConflictError, SluiceError
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_EXPERIMENT, SELDON_MODEL, SELDON_SERVER
 from sluice_operator.backend.objects import epoch_of
-from sluice_operator.seldon.version import V1, V2
+from sluice_operator.backend.seldon.version import V1, V2
 from support.conditions import count_if
 from support.seldon.states import Manner, refusal
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from sluice_core.types import DesiredTraffic
-from sluice_operator.seldon.version import V1
+from sluice_operator.backend.seldon.version import V1
 from support.conditions import count_if
 from support.seldon.states import Manner
 from support.seldon.world import NAMESPACE, ONE, TWO, SeldonWorld, only

@@ -11,7 +11,7 @@ from typing import Any
 
 import pandas as pd
 import yaml
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.data.training_rows import trips
 from support.house import ROOT

@@ -16,7 +16,7 @@ from sluice_kube.resources import (
     Kind,
     Object,
 )
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import NAMESPACE, Home
 from sluice_operator.simulation.behaviour import Behaviour
 
 from support.local.simulated import FAILING, HEALTHY, SimulatedLaptop, wanted

@@ -18,7 +18,7 @@ from sluice_components.register.signatures import sign_package, write_signature
 from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_package.package import ModelPackage
 
 from support.local.simulated import HEALTHY, SimulatedLaptop, wanted

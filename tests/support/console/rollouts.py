@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Event, Thread
 
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour
 
 from support.local.simulated import NAME, SimulatedLaptop, uri, wanted

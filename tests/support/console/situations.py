@@ -14,8 +14,8 @@ from sluice_core.phase import Phase
 from sluice_core.tally import Unpaired
 from sluice_core.types import ActionVerb
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from sluice_package.holdout import HoldoutPerformance

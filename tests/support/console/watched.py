@@ -5,7 +5,7 @@ from typing import Any
 
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 
 from support.local.simulated import SimulatedLaptop, wanted
 

@@ -17,8 +17,8 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.export.edge import export_edge
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.load import load_project
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_package.model_loader import load_model
 
 from support.forking.interpreters import serving_python

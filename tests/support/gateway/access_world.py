@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Any
 
 from sluice_core.types import DesiredTraffic
+from sluice_operator.backend.local.engine import LocalEngine
 from sluice_operator.gateway.token_file import build_token
-from sluice_operator.laptop.gateway_sync import SETTLE_POLLS, GatewaySync
-from sluice_operator.laptop.home import Home
-from sluice_operator.local.engine import LocalEngine
+from sluice_operator.local_mode.gateway_sync import SETTLE_POLLS, GatewaySync
+from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.conditions import Condition
 
 from support.eventually import eventually

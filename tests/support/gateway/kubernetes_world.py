@@ -14,12 +14,12 @@ import httpx
 from sluice_core.local.process import Process
 from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.resources import DEPLOYMENT, MODEL_DEPLOYMENT, POD, SERVICE, name_of
+from sluice_operator.backend.kubernetes.engine import KINDS, KubernetesEngine
+from sluice_operator.backend.kubernetes.routes import LoadedRoutes
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.controller.gateway.gateways import Gateways
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE
-from sluice_operator.kubernetes.engine import KINDS, KubernetesEngine
-from sluice_operator.kubernetes.routes import LoadedRoutes
 
 from support.gateway.pod import GatewayProcess, read_archive
 from support.kube.memory_api_server import MemoryApiServer

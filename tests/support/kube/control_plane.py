@@ -19,7 +19,7 @@ from urllib.parse import quote
 
 import httpx
 from sluice_core.local.process import Process
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.eventually import START_SECONDS, eventually
 from support.kube.control_plane_identity import Authority, kubeconfig, signing_key

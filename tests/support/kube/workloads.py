@@ -6,13 +6,13 @@ from datetime import timedelta
 from sluice_core.api.backends import BackendType, name_server
 from sluice_core.types import Revision
 from sluice_kube.resources import DEPLOYMENT, POD, SERVICE, name_of
+from sluice_operator.backend.kubernetes.engine import KINDS, KubernetesEngine
+from sluice_operator.backend.kubernetes.readiness import get_revision
+from sluice_operator.backend.kubernetes.routes import LoadedRoutes, read_upstreams
 from sluice_operator.backend.objects import SERVER_LABEL
 from sluice_operator.controller.backend_move import BackendPair, find_running
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
-from sluice_operator.kubernetes.engine import KINDS, KubernetesEngine
-from sluice_operator.kubernetes.readiness import get_revision
-from sluice_operator.kubernetes.routes import LoadedRoutes, read_upstreams
 
 from support.seldon.world import BEGINNING, NAMESPACE, SeldonWorld
 from support.seldon.world import DEPLOYMENT as NAME

@@ -14,7 +14,7 @@ from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, AuditQuery, l
 from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.laptop.controller import Controller
+from sluice_operator.local_mode.controller import Controller
 from sluice_operator.simulation.behaviour import Behaviour
 
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted

@@ -18,9 +18,9 @@ from typing import Any
 import httpx
 from sluice_core.types import DesiredTraffic, Revision, ServingStatus
 from sluice_ledger.url import sqlite_url
-from sluice_operator.local.engine import LocalEngine, LocalEngineConfig
-from sluice_operator.local.free_ports import PortPool
-from sluice_operator.local.runtime import Runtime, ServingRuntime
+from sluice_operator.backend.local.engine import LocalEngine, LocalEngineConfig
+from sluice_operator.backend.local.free_ports import PortPool
+from sluice_operator.backend.local.runtime import Runtime, ServingRuntime
 from sluice_operator.rollout.interfaces import ServingEngine
 
 from support.eventually import eventually

@@ -11,7 +11,7 @@ from typing import Any, Never
 from sluice_core.phase import Outcome, Phase
 from sluice_kube.resources import Kind, Object
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.home import KINDS, Home
+from sluice_operator.local_mode.home import KINDS, Home
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 

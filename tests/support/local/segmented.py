@@ -5,7 +5,7 @@ from dataclasses import replace
 from sluice.services.rollouts.view import build_view
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ModelComparison
-from sluice_operator.laptop.controller import Controller
+from sluice_operator.local_mode.controller import Controller
 
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.operator.segments import paired_window

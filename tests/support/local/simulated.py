@@ -10,8 +10,8 @@ from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb, Event
 from sluice_kube.resources import ROLLOUT_ACTION, Object
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status

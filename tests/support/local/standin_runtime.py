@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from sluice_core.types import Revision
-from sluice_operator.local.runtime import ModelServerSpec, ServingRuntime
+from sluice_operator.backend.local.runtime import ModelServerSpec, ServingRuntime
 
 from support.local import standin_server
 

@@ -16,10 +16,10 @@ from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
 from sluice_core.api.load import parse
 from sluice_core.local.pid_file import read_pid_file
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import lock_owner_pid
-from sluice_operator.local.free_ports import PortPool
-from sluice_operator.local.survivors import list_survivors
+from sluice_operator.backend.local.free_ports import PortPool
+from sluice_operator.backend.local.survivors import list_survivors
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import lock_owner_pid
 from sluice_operator.rollout.revision import build_revision
 
 from support.cli import command_line

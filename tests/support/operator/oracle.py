@@ -16,7 +16,7 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
-from sluice_operator.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
+from sluice_operator.backend.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
 
 from support.kube.memory_api_server import MemoryApiServer
 

@@ -15,11 +15,11 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.seldon.engine import RouterReport
+from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
+from sluice_operator.backend.seldon.version import V1, V2, SeldonVersion
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.engine import RouterReport
-from sluice_operator.seldon.istio import VirtualServiceRoutes
-from sluice_operator.seldon.version import V1, V2, SeldonVersion
 
 from support.kube.memory_api_server import MemoryApiServer
 from support.seldon.painter import SeldonPainter

@@ -23,6 +23,7 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_operator.backend.model_uri import ModelUriResolver
+from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.factory import SharedClients
@@ -34,7 +35,6 @@ from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.interfaces import Clients
-from sluice_operator.seldon.istio import VirtualServiceRoutes
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import START, World
 from typing_extensions import override

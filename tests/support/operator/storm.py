@@ -13,6 +13,8 @@ from typing import Any
 from sluice_core.types import Routes
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, VIRTUAL_SERVICE, Kind, Object
+from sluice_operator.backend.seldon.engine import SeldonClients, SeldonEngine
+from sluice_operator.backend.seldon.istio import parse_routes
 from sluice_operator.backend.target import build_target
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.intervals import PollIntervals
@@ -22,8 +24,6 @@ from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.interfaces import Clients
-from sluice_operator.seldon.engine import SeldonClients, SeldonEngine
-from sluice_operator.seldon.istio import parse_routes
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import START, World
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from sluice_core.types import ActionVerb
 from sluice_kube.interface import KubernetesApi
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import format_rollout_id
 from sluice_operator.simulation.world import START, World

@@ -20,7 +20,7 @@ from sluice_operator.simulation.world import START
 from support.rollout.installation import Installation
 from support.rollout.machine.manifests import NAME
 
-_ARCHIVE = Path(__file__).parents[2] / "unit/operator/laptop/earlier/phases-e9cc3a21.jsonl.xz"
+_ARCHIVE = Path(__file__).parents[2] / "unit/operator/local_mode/earlier/phases-e9cc3a21.jsonl.xz"
 CASES = {
     "Pending": ("", 1),
     "Initializing": ("", 1),

@@ -7,11 +7,11 @@ from sluice_core.api.v1alpha1 import Backend
 from sluice_core.types import DesiredTraffic, Revision, ServingStatus
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
+from sluice_operator.backend.seldon.engine import SeldonClients, SeldonEngine
+from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
+from sluice_operator.backend.seldon.version import V2
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.engine import SeldonClients, SeldonEngine
-from sluice_operator.seldon.envoy_routes import EnvoyRoutes
-from sluice_operator.seldon.version import V2
 
 from support.eventually import eventually
 from support.seldon.double_world import CAPABILITY, SETTLE_SECONDS, SeldonWorld

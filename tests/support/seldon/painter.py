@@ -26,8 +26,8 @@ from sluice_kube.resources import (
     resource_version,
 )
 from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.seldon.istio import parse_routes
 from sluice_operator.backend.target import DeploymentTarget
-from sluice_operator.seldon.istio import parse_routes
 
 from support.seldon.states import (
     Manner,

@@ -8,10 +8,10 @@ from sluice_core.api.v1alpha1 import Backend
 from sluice_core.types import DesiredTraffic, Revision, Routes, ServingStatus
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import Kind, Object
+from sluice_operator.backend.seldon.engine import SeldonClients, SeldonEngine
+from sluice_operator.backend.seldon.version import V2, SeldonVersion
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.seldon.engine import SeldonClients, SeldonEngine
-from sluice_operator.seldon.version import V2, SeldonVersion
 
 from support.kube.memory_api_server import MemoryApiServer
 from support.seldon.painter import V1_KINDS, V2_KINDS, SeldonPainter

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Self, TypeVar
 
 from aiohttp import ClientError, web
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 
 from support.seldon_double.agent_metric import AgentMetrics
 from support.seldon_double.backend import Answer, Backend, LoadError, Request

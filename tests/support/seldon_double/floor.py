@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any, Protocol
 
 from sluice_kube.resources import Object, name_of
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.eventually import START_SECONDS
 from support.seldon_double.agent import Agent, Doors, Host, Replica

@@ -9,7 +9,7 @@ from typing import Any
 
 import aiohttp
 from sluice_core.local.process import Process
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 
 from support.eventually import START_SECONDS
 from support.seldon_double.backend import Answer, LoadError, Request

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import aiohttp
 from aiohttp import web
-from sluice_operator.local.free_ports import LOOPBACK
+from sluice_operator.backend.local.free_ports import LOOPBACK
 
 from support.seldon_double.agent import Agent, Doors
 from support.seldon_double.backend import LoadError

@@ -10,7 +10,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from sluice_kube.resources import Object, name_of, namespace_of
-from sluice_operator.seldon.v1_workloads import CONTAINER, pods_name, service_name, workload_names
+from sluice_operator.backend.seldon.v1_workloads import (
+    CONTAINER,
+    pods_name,
+    service_name,
+    workload_names,
+)
 
 from support.seldon_one.ground import Found, Ground, Plain, Wanted, digest_free
 

@@ -23,8 +23,8 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_operator.seldon.istio import parse_routes
-from sluice_operator.seldon.v1_workloads import CONTAINER
+from sluice_operator.backend.seldon.istio import parse_routes
+from sluice_operator.backend.seldon.v1_workloads import CONTAINER
 
 from support.eventually import eventually
 from support.seldon_one.ground import Found, Plain, Wanted

@@ -44,7 +44,7 @@ def test_a_wrapped_error_keeps_its_fields():
 
 
 def test_every_template_has_a_value_for_each_field():
-    files = [*ROOT.glob("*/src/**/*.py"), *ROOT.glob("packages/*/src/**/*.py")]
+    files = [*ROOT.glob("*/src/**/*.py"), *ROOT.glob("*/*/src/**/*.py")]
     sources = [text for file in files if "sluice_base.text" in (text := file.read_text())]
     nodes = (node for source in sources for node in ast.walk(ast.parse(source)))
     calls = [

@@ -1,7 +1,7 @@
 """The fake Envoy of the benchmarks, as the operator reads it."""
 
 from sluice_core.types import Routes
-from sluice_operator.seldon.route_table import RouteTable
+from sluice_operator.backend.seldon.route_table import RouteTable
 from support.seldon.route_text import data_routes, dump, mirror_routes
 
 STABLE, CANDIDATE = "churn-0000000a", "churn-0000000b"

@@ -17,7 +17,7 @@ from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_package.package import ModelPackage
 from support.admission.objects import approval, policy
 from support.cli.command_line import sluice as run_sluice

@@ -18,7 +18,7 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.local_mode.home import NAMESPACE
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
 from support.ledger.releases import build_releases

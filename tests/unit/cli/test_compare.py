@@ -77,7 +77,7 @@ def test_the_small_installation_compares_and_explains_other_commands(tmp_path):
     settings = tomllib.loads((ROOT / "distribution/compare/pyproject.toml").read_text())
     for name in settings["tool"]["hatch"]["metadata"]["hooks"]["custom"]["only"]:
         link_library(name, tmp_path)
-    folders = (tmp_path, *ROOT.glob("*/src"), *ROOT.glob("packages/*/src"))
+    folders = (tmp_path, *ROOT.glob("*/src"), *ROOT.glob("*/*/src"))
     script = f"""
 import sluice
 from sluice_cli.main import app, main

@@ -15,7 +15,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.audit.sender import AuditSender
 from sluice_operator.controller.journal import compress
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import NAMESPACE, Home
 from support.cli.command_line import sluice
 from support.ledger.audit import build_event, list_ids
 from support.local.audited import AuditedLaptop

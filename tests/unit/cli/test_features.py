@@ -20,7 +20,7 @@ from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import NAMESPACE, PENDING_AUDIT, Home
+from sluice_operator.local_mode.home import NAMESPACE, PENDING_AUDIT, Home
 from support.cli.command_line import sluice
 from support.data.people import ERASED, write_people
 from support.features.projects import PROJECT, build_deployment, write_package, write_project

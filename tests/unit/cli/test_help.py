@@ -11,7 +11,7 @@ from sluice_cli.help import EVERYDAY_OPTIONS
 from sluice_cli.main import app
 from sluice_core.api.metric import POSITIVE_METRICS
 from sluice_judge.pairs.measures import MEASURES
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.local import paired
 from support.local.simulated import NAME, SimulatedLaptop
 from typer.main import get_command

@@ -9,7 +9,7 @@ from sluice_core.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
 from sluice_kube.resources import INCIDENT
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line
 from support.monitor.objects import hours_ago, write_incident

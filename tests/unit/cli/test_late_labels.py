@@ -5,7 +5,7 @@ import sluice
 from sluice_cli.main import app
 from sluice_cli.rollouts import PROMOTED, ROLLED_BACK
 from sluice_core.phase import Phase
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.console.rollouts import reconcile_in_background
 from support.local.paired import LATE, build_pairs, start_shadow
 from support.local.simulated import NAME

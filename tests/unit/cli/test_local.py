@@ -4,8 +4,8 @@ import pytest
 from sluice.services.installation import home as opened
 from sluice.services.installation.local import control as local
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import AlreadyRunningError
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import AlreadyRunningError
 from support.messages import assert_message
 
 

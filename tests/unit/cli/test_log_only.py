@@ -11,7 +11,7 @@ from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
 from sluice.services.rollouts.view import build_view
 from sluice_core.api.load import parse
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.client import open_console
 from support.log_only import build_manifest, open_site

@@ -14,8 +14,8 @@ from sluice_core.phase import Phase
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_MONITOR
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line
 from support.cli.terminal import Screen

@@ -4,8 +4,8 @@ from pathlib import Path
 
 from sluice.services.installation.target import Target
 from sluice.services.policy.deployment_file import format_next_steps
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 
 
 def test_a_new_deployment_file_suggests_up_only_while_sluice_is_stopped(tmp_path):

@@ -11,7 +11,7 @@ from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
 from sluice_pipelines.pod.steps import StepConfigs
 from support.cli.command_line import sluice

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 import pytest
 from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line, find_line
 from support.eventually import eventually

@@ -19,7 +19,7 @@ from sluice_cli import output, rollouts
 from sluice_cli.rollout_summary import render_summary
 from sluice_cli.rollout_view import render_rollout
 from sluice_core.phase import Phase
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.local.simulated import FAILING, NAME, SimulatedLaptop
 from support.monitor.objects import write_incident

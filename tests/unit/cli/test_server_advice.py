@@ -8,7 +8,7 @@ from sluice.services.installation.home import Endpoint
 from sluice.services.installation.local import installation
 from sluice.services.installation.target import Target
 from sluice_cli.main import app
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.console.client import open_console
 from support.log_only import open_site
 from typer.testing import CliRunner

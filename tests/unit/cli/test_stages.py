@@ -23,7 +23,7 @@ from sluice_core.signing.keys import PrivateKey
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION
 from sluice_ledger.audit import AuditKind
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from sluice_package.package import ModelPackage

@@ -16,8 +16,8 @@ from sluice_components.project.load import load_project
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_pipelines.manifest import format_pipeline
 from sluice_pipelines.pod.steps import StepConfigs
 from sluice_pipelines.train import ClusterTarget, training_pipeline

@@ -10,8 +10,8 @@ import pytest
 from sluice.services.installation.local.router import find_router
 from sluice.services.installation.target import Target
 from sluice.services.serving.tokens import complete_clients, create_token, revoke_tokens
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line
 from support.local.simulated import wanted

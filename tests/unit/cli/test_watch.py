@@ -6,7 +6,7 @@ from sluice.services.rollouts.status import is_over, read_snapshot
 from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import show_changes
 from sluice_core.phase import Phase
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
 
 

@@ -15,7 +15,7 @@ from sluice.services.rollouts.view import build_view
 from sluice_cli.main import app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.terminal import Screen
 from support.console.client import Html, open_console
 from support.console.rollouts import ADDRESS, ERRORS, find_links, reconcile_in_background, start

@@ -13,8 +13,8 @@ from sluice.services.installation.target import Target
 from sluice_components.project.load import load_project
 from sluice_console.screens import incidents as incident_screens
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.client import Html, open_console
 from support.console.watched import serve_churn, write_stream

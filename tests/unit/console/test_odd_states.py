@@ -7,7 +7,7 @@ import pytest
 from sluice.services.installation.target import Target
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS

@@ -9,7 +9,7 @@ from sluice.services.demo.workspace import reserve_folder
 from sluice.services.installation.target import Target
 from sluice_console.screens.overview import FINDINGS_PER_PAGE, ROWS_PER_PAGE
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.client import Html, open_console
 from support.console.fleet import build_incident, simulate_fleet, store_copy, store_fleet

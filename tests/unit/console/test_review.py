@@ -14,7 +14,7 @@ from sluice_console.labelling import serve_labelling
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, ReviewReason
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.console.client import ConsoleClient, Html, open_console
 from support.ledger.review_rows import IDS, INPUTS, enqueue, fill, read_labels, review_row
 from support.local.simulated import wanted

@@ -19,7 +19,7 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_operator.controller import journal as operator_journal
 from sluice_operator.controller import recorder
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_ui.formats import format_evidence, format_number
 from support.console.client import open_console

@@ -11,7 +11,7 @@ from sluice.services.rollout_page.charts import find_unit
 from sluice_cli.main import app
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.phase import Phase
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.notifications.events import Transition, build_notifications
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS, QUALITY, find_links, reconcile_in_background, start

@@ -17,8 +17,8 @@ from sluice_components.project.source import Source
 from sluice_components.project.template import commented_template
 from sluice_components.validate.stage import validate
 from sluice_core.api.load import load, parse, parse_template
-from sluice_operator.seldon.v1 import IMPLEMENTATION
-from sluice_operator.seldon.v1_workloads import CONTAINER
+from sluice_operator.backend.seldon.v1 import IMPLEMENTATION
+from sluice_operator.backend.seldon.v1_workloads import CONTAINER
 from sluice_package.schema import Schema
 from support.house import ROOT, Snippet, snippets
 

@@ -4,7 +4,7 @@ import re
 
 from support.house import ROOT, files
 
-INSTALLATION = ROOT / "packages/sdk/src/sluice/services/installation"
+INSTALLATION = ROOT / "apps/sdk/src/sluice/services/installation"
 ADVICE = (
     "Do not test `is_cluster` outside services/installation. Call a method of"
     " `choose_installation(target)`, or add one to both implementations and to"

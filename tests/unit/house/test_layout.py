@@ -23,7 +23,10 @@ HOSTS = {"client": {"airflow", "prefect"}, "components": {"mlserver"}}
 
 
 def test_no_top_level_folder_is_a_package() -> None:
-    assert [*ROOT.glob("*/__init__.py"), *ROOT.glob("packages/*/__init__.py")] == []
+    assert [
+        *ROOT.glob("*/__init__.py"),
+        *(one for unit in UNITS for one in ROOT.glob(f"{unit}/__init__.py")),
+    ] == []
 
 
 def test_the_standard_library_wins_over_our_folders_in_the_root() -> None:
@@ -37,7 +40,7 @@ def test_the_standard_library_wins_over_our_folders_in_the_root() -> None:
 @pytest.mark.parametrize("unit", UNITS)
 def test_each_unit_is_a_self_contained_package(unit: str) -> None:
     described = tomllib.loads((ROOT / unit / "pyproject.toml").read_text())["project"]
-    name = unit.removeprefix("packages/")
+    name = unit.rpartition("/")[2]
     assert described["name"] == f"sluice-{name}"
     imported = "sluice" if name == "sdk" else f"sluice_{name.replace('-', '_')}"
     assert (ROOT / unit / "src" / imported / "__init__.py").exists()

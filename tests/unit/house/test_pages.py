@@ -9,10 +9,10 @@ import pytest
 from sluice_core.api import v1alpha1
 from sluice_core.api.base import ApiModel
 from sluice_core.phase import Outcome, Phase
+from sluice_operator.backend.seldon.route_table import STICKY
 from sluice_operator.controller.settings import Settings
 from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_operator.rollout.status import PauseReason
-from sluice_operator.seldon.route_table import STICKY
 from support.house import ROOT, commands, files, pages
 
 LINK = re.compile(r"\]\(([^)\s]+)\)")

@@ -13,7 +13,7 @@ from support.selection.dependencies import Dependencies
 from support.selection.plan import choose, find_base, find_turn, git, list_changes, list_share
 from support.selection.results import list_omitted, list_unproven, read_outcomes
 
-DEPLOY_TASK = "packages/sdk/src/sluice/services/deploy/task.py"
+DEPLOY_TASK = "apps/sdk/src/sluice/services/deploy/task.py"
 PREDICTOR = "packages/package/src/sluice_package/predictor.py"
 CATALOG = Catalog.read(ROOT)
 SHARES = [list_share(CATALOG, turn) for turn in range(6)]

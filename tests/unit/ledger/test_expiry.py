@@ -8,7 +8,7 @@ from itertools import pairwise
 from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite import expiry
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.rows import answered, happened, queued, truth
 

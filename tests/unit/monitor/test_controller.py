@@ -14,7 +14,7 @@ from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation, advance
 from sluice_monitor.incident_log import KEPT_INCIDENTS
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_package.summary import summarize
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message

@@ -11,7 +11,7 @@ from sklearn.dummy import DummyClassifier
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.event_clock import EventClock
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_package.bins import NumberBins
 from sluice_package.event_times import find_event_period, measure_event_times
 from sluice_package.number_sketch import NumberSketch

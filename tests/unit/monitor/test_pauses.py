@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.ledger.rows import answered, truth
 from support.monitor.monitored_model import MonitoredModel
 

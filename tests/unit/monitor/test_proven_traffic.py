@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.monitor.monitored_model import NAME, MonitoredModel
 
 SAFE = {"metric": "Accuracy", "verdict": "Safe", "samples": 2000}

@@ -11,7 +11,7 @@ from sluice_ledger.api_types import CLOUD_EVENT
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label
 from sluice_ledger.server.request_body import BODY_BYTES
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import NAMESPACE, Home
 from support.messages import assert_message
 
 LABEL = {"request_id": "order-1", "label": "yes", "at": 1767225600}

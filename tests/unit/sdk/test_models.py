@@ -15,7 +15,7 @@ from pandas.testing import assert_frame_equal
 from sklearn.datasets import load_diabetes
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.kubeflow.double import kubeflow_double
 from support.models.batches import seal_project
 from support.models.packages import loan_model, loans

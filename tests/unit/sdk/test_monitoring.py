@@ -9,8 +9,8 @@ import sluice
 from sluice_kube.resources import INCIDENT
 from sluice_monitor.retraining.launcher import Report
 from sluice_monitor.retraining.retrainer import Retrainer
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.monitor.objects import PLAN, write_incident, write_monitor
 from support.monitor.retraining_world import Deployed, ScriptedLauncher
 

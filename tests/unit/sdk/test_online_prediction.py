@@ -8,8 +8,8 @@ import pandas as pd
 import pytest
 import sluice
 from sluice.services.messages.stored_text import omit_row_number
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_package.portable.problems import format_row
 from support.cli.forwarded_installation import serve_wsgi
 from werkzeug import Request, Response

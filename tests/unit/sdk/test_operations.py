@@ -10,7 +10,7 @@ import pytest
 import sluice
 import yaml
 from sluice_core.api.load import parse
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.cli import command_line
 from support.messages import raises
 

@@ -10,7 +10,7 @@ from sluice.services.deploy import task as rollout_task
 from sluice_client.tasks import Runner, TaskError
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from support.kube.forwarding_api import forwarding_api
 from support.local.simulated import FAILING, HEALTHY, NAME, PLAN, SimulatedLaptop
 from support.local.world import BIN

@@ -18,7 +18,7 @@ from pathlib import Path
 from statistics import median
 
 RESULT = Path(__file__).resolve().parents[3] / "build" / "bench" / "start.json"
-ROLLOUTS = RESULT.parents[2] / "tests/unit/operator/laptop/earlier/homes-0.1.0-e825806.tar.xz"
+ROLLOUTS = RESULT.parents[2] / "tests/unit/operator/local_mode/earlier/homes-0.1.0-e825806.tar.xz"
 SLUICE = str(Path(sys.executable).with_name("sluice"))
 LIMIT_SECONDS = 0.3
 BASELINE = "import typer"

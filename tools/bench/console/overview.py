@@ -29,7 +29,7 @@ from sluice_kube.error_response import RequestInfo
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Kind, Object, name_of
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 
 ROOT = Path(__file__).resolve().parents[3]
 RESULT = ROOT / "build" / "bench" / "console-overview.json"

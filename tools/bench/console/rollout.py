@@ -26,7 +26,7 @@ from sluice_operator.controller import journal
 from sluice_operator.controller.reconcile_result import ReconcileResult, pending_writes
 from sluice_operator.controller.recorder import journal_page_object
 from sluice_operator.controller.restore import dump_checkpoint
-from sluice_operator.laptop.lock import hold_lock
+from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.queries import build_queries
 

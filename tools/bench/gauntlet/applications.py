@@ -29,7 +29,7 @@ from application_shapes import CREDENTIALS, JSON, SHAPES, UPLOAD, Guess, Shape
 from program import CommandError, Program
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 
 ROOT: Final = Path(__file__).resolve().parents[3]
 ACCURACY: Final = {"stable": 0.75, "worse": 0.4, "better": 0.92}

@@ -28,7 +28,7 @@ import sluice
 from datasets import INSURANCE, SCRATCH, WAGES, Dataset, read_parts
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sluice_kube.resources import MODEL_MONITOR
-from sluice_operator.laptop.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import NAMESPACE, Home
 
 TIME_LIMIT, LABEL_ROWS = 600, 200
 _PROGRAM = ("-c", "import server_programs; server_programs.main()")

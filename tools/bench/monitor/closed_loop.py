@@ -24,7 +24,7 @@ from sluice_client.v2 import build_inputs
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN, Kind
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 
 sys.path.insert(0, str(ROOT / "tests"))
 from support.prometheus.alerting import alerting  # type: ignore[import-not-found]

@@ -48,8 +48,8 @@ from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import KINDS, NAMESPACE, Home
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import KINDS, NAMESPACE, Home
 from sluice_operator.notifications.receivers import ReceiversFile
 from sluice_operator.rollout.interfaces import EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface

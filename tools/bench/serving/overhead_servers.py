@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 MLSERVER = Path(__file__).parents[3] / "packages" / "serving" / ".venv" / "bin" / "mlserver"
 LOOPBACK = "127.0.0.1"

@@ -28,7 +28,7 @@ from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OneHotEncoder
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_package.digest import MANIFEST
 from sluice_package.environment.store import STORE_VARIABLE, name_interpreter
 from sluice_package.package import ModelPackage

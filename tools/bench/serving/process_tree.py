@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Self
 
 import psutil
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 
 START_SECONDS = 300
 

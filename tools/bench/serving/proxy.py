@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 import psutil
 import sluice
 from process_tree import ProcessTree
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 
 ROOT = Path(__file__).resolve().parents[3]
 RESULT = ROOT / "build" / "bench" / "proxy.json"
@@ -116,7 +116,7 @@ def _start_relay(checkout: Path, upstream: int, response: dict[str, str]) -> Pro
     settings = {"name": "chat", "parameters": {"server": server, "extra": extra}}
     (folder / "settings.json").write_text(json.dumps({"http_port": port, "metrics_port": 0}))
     (folder / "model-settings.json").write_text(json.dumps(settings))
-    sources = os.pathsep.join(map(str, checkout.glob("packages/*/src")))
+    sources = os.pathsep.join(map(str, checkout.glob("*/*/src")))
     command = (sys.executable, "-m", "sluice_serving.launcher", "start", folder)
     return ProcessTree("env", f"PYTHONPATH={sources}", *command, port=port)
 

@@ -24,7 +24,7 @@ import psutil
 from overhead_models import MODELS, build_body, build_package
 from sluice_ledger.recorded_inputs import RecordingPolicy
 from sluice_ledger.url import open_ledger
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 from sluice_serving.input_recorder import WAIT_SECONDS
 
 ROOT = Path(__file__).resolve().parents[3]

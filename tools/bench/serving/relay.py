@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 import sluice
 from peer_models import MODELS, build_bodies, prepare_models
 from process_tree import ProcessTree
-from sluice_operator.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
 
 HERE = Path(__file__).resolve().parent
 RESULT = HERE.parents[2] / "build" / "bench" / "relay.json"

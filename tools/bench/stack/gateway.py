@@ -27,7 +27,7 @@ ROOT = Path(__file__).parents[3]
 sys.path.insert(0, str(ROOT / "tests"))
 
 from sluice_kube.resources import SELDON_MODEL  # noqa: E402
-from sluice_operator.local.free_ports import PortPool  # noqa: E402
+from sluice_operator.backend.local.free_ports import PortPool  # noqa: E402
 from support.eventually import eventually  # type: ignore[import-not-found]  # noqa: E402
 from support.local.users import Users  # type: ignore[import-not-found]  # noqa: E402
 from support.seldon.double_real import real_world  # type: ignore[import-not-found]  # noqa: E402

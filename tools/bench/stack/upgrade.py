@@ -116,7 +116,7 @@ def build_earlier_release(folder: Path) -> Path:
 
 def upload_earlier_packages(earlier: Path, shelf: Shelf) -> list[str]:
     """Write two packages with the earlier code, and return their URIs."""
-    paths = (*earlier.glob("*/src"), *earlier.glob("packages/*/src"), earlier / "tests")
+    paths = (*earlier.glob("*/src"), *earlier.glob("*/*/src"), earlier / "tests")
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(map(str, paths))}
     folder, names = shelf.trainer.folder, ("stable", "candidate")
     subprocess.run([sys.executable, "-c", WRITE_PACKAGES, folder], env=environment, check=True)

@@ -1,1 +1,4 @@
-"""The interface of the backends that serve models in a cluster, and the code that they share."""
+"""The backends that serve models: `local`, `kubernetes` and `seldon`.
+
+The modules beside them are the interface of the cluster backends, and the code that they share.
+"""

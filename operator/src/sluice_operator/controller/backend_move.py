@@ -15,14 +15,14 @@ from sluice_kube.errors import SluiceError
 from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, Object, name_of
 
 from sluice_operator.backend.interface import Backend
+from sluice_operator.backend.kubernetes.engine import KubernetesEngine
+from sluice_operator.backend.kubernetes.readiness import get_revision
+from sluice_operator.backend.kubernetes.render import MEMORY_ANNOTATION, SECRET_ANNOTATION
 from sluice_operator.backend.objects import annotation
+from sluice_operator.backend.seldon.v2_autoscaling import count_replicas
 from sluice_operator.backend.target import RunningRevision
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.engine import KubernetesEngine
-from sluice_operator.kubernetes.readiness import get_revision
-from sluice_operator.kubernetes.render import MEMORY_ANNOTATION, SECRET_ANNOTATION
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.seldon.v2_autoscaling import count_replicas
 
 BACKEND_READY = "BackendReady"
 DRAIN_TIME = timedelta(seconds=20)

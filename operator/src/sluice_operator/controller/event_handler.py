@@ -26,13 +26,13 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.backend.autoscaler import read_deployment
+from sluice_operator.backend.seldon.server_capacity import read_size
 from sluice_operator.controller.desired_spec import uses_template
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS, get_target
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE
-from sluice_operator.seldon.server_capacity import read_size
 
 
 @dataclass(frozen=True, slots=True)

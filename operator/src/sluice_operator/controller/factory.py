@@ -29,7 +29,13 @@ from sluice_ledger.monitoring import DocumentKey
 from sluice_ledger.url import find_sqlite_file, open_ledger
 
 from sluice_operator.backend.interface import Backend
+from sluice_operator.backend.kubernetes.engine import KubernetesEngine
+from sluice_operator.backend.kubernetes.routes import LoadedRoutes, require_listed
 from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
+from sluice_operator.backend.seldon.engine import RouterReport, SeldonClients, SeldonEngine
+from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
+from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
+from sluice_operator.backend.seldon.version import VERSIONS
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
 from sluice_operator.controller.backend_move import BackendPair, find_running, needs_relay
 from sluice_operator.controller.clock import SteadyClock
@@ -59,15 +65,9 @@ from sluice_operator.evidence.prometheus.relays import read_cause
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.engine import KubernetesEngine
-from sluice_operator.kubernetes.routes import LoadedRoutes, require_listed
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource, ServingEngine
-from sluice_operator.seldon.engine import RouterReport, SeldonClients, SeldonEngine
-from sluice_operator.seldon.envoy_routes import EnvoyRoutes
-from sluice_operator.seldon.istio import VirtualServiceRoutes
-from sluice_operator.seldon.version import VERSIONS
 
 LEASE_READ_SECONDS = 2.0
 """Read timeout of the Lease client. It must leave time for retries before the renew deadline."""

@@ -31,6 +31,8 @@ from sluice_kube.resources import (
 )
 from typing_extensions import override
 
+from sluice_operator.backend.kubernetes.relays import read_templates
+from sluice_operator.backend.seldon.server_capacity import read_sizes
 from sluice_operator.controller.correction import Specs, collect_specs
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.model_names import name_model
@@ -40,7 +42,6 @@ from sluice_operator.controller.state import DeploymentState, PendingWrites, jit
 from sluice_operator.controller.status import observed_weight, phase_shown
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS
-from sluice_operator.kubernetes.relays import read_templates
 from sluice_operator.notifications.events import (
     Transition,
     build_notifications,
@@ -49,7 +50,6 @@ from sluice_operator.notifications.events import (
 )
 from sluice_operator.notifications.outbox import Outbox
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
-from sluice_operator.seldon.server_capacity import read_sizes
 
 TRAFFIC_KINDS = (
     SELDON_EXPERIMENT,

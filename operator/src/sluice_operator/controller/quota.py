@@ -13,10 +13,10 @@ from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import SELDON_DEPLOYMENT, STATEFUL_SET, Object, name_of
 
+from sluice_operator.backend.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.engine_failure import add_quota_refusal, find_quota_refusal
 from sluice_operator.rollout.interfaces import ServingEngine
-from sluice_operator.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
 
 FAILED_CREATE = "reason=FailedCreate"
 """Field selector of the events."""

@@ -29,6 +29,7 @@ from sluice_kube.errors import (
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
 
+from sluice_operator.backend.kubernetes.routes import LoadedRoutes
 from sluice_operator.backend.objects import is_model_server
 from sluice_operator.controller.audit.writer import AuditWriter
 from sluice_operator.controller.clearance import Clearances, Governed
@@ -58,7 +59,6 @@ from sluice_operator.controller.state import DeploymentState, ExternalStatus, Pe
 from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.routes import LoadedRoutes
 from sluice_operator.notifications.outbox import restore_notifications
 from sluice_operator.registry.follow import remember_pinned
 from sluice_operator.registry.sync import RegistrySync

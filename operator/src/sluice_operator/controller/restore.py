@@ -22,7 +22,7 @@ from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, re
 from sluice_operator.controller.status import parse_optional_time, parse_time
 from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.registry.report import mark_reported
-from sluice_operator.rollout.frozen_texts import WAITING_CODES
+from sluice_operator.rollout.legacy.frozen_texts import WAITING_CODES
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
     Attempt,

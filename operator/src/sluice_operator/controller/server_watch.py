@@ -15,10 +15,10 @@ from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import Kind
 
+from sluice_operator.backend.kubernetes.routes import CACHED_KINDS
 from sluice_operator.backend.objects import SERVER_LABEL
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.monitor_states import WATCH_SECONDS
-from sluice_operator.kubernetes.routes import CACHED_KINDS
 
 SELECTOR = ",".join(f"{label}={value}" for label, value in SERVER_LABEL.items())
 

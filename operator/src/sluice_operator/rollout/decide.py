@@ -10,7 +10,6 @@ from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.rules_version import HOLD_RULES
 from sluice_core.types import DesiredTraffic, Event, Observation
 
-from sluice_operator.rollout.before_holds import apply_unguarded
 from sluice_operator.rollout.findings import keep_findings
 from sluice_operator.rollout.guard import apply_guarded
 from sluice_operator.rollout.hold_state import (
@@ -21,6 +20,7 @@ from sluice_operator.rollout.hold_state import (
     publish_holds,
 )
 from sluice_operator.rollout.identity import remember_identities
+from sluice_operator.rollout.legacy.before_holds import apply_unguarded
 from sluice_operator.rollout.progress import follow_edits, record_progress
 from sluice_operator.rollout.revision import use_baseline
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused

@@ -20,7 +20,7 @@ from sluice_operator.rollout.digest import (
     compute_digest_v2,
     make_portable,
 )
-from sluice_operator.rollout.frozen_texts import WORDINGS, Wording
+from sluice_operator.rollout.legacy.frozen_texts import WORDINGS, Wording
 from sluice_operator.rollout.status import Status, list_texts, map_texts
 from sluice_operator.rollout.timers import shift_times
 

@@ -11,9 +11,9 @@ from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.local.process import Process
 from sluice_kube.resources import Object, name_of, namespace_of
 
+from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool, format_url, is_free
+from sluice_operator.backend.local.supervisor import Health, Supervisor
 from sluice_operator.kube.cache import Key
-from sluice_operator.local.free_ports import LOOPBACK, PortPool, format_url, is_free
-from sluice_operator.local.supervisor import Health, Supervisor
 from sluice_operator.streams.watch import Replica, Replicas
 
 HEALTH_SECONDS = 1.0

@@ -25,10 +25,10 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice_operator.backend.local.free_ports import format_url
 from sluice_operator.backend.pods import find_pod_problems, list_conditions
 from sluice_operator.kube.cache import Key
 from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
-from sluice_operator.local.free_ports import format_url
 from sluice_operator.streams.watch import Replica, Replicas
 
 SYNC_SECONDS = 30.0

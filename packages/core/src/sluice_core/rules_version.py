@@ -8,7 +8,7 @@ FIRST_RULES = 1
 UNIT_RULES = 2
 """Paired gates count days and groups, and a loss in one period is not harm."""
 HOLD_RULES = 3
-"""One guard checks every result against the holds. See `rollout/before_holds.py`."""
+"""One guard checks every result against the holds. See `rollout/legacy/before_holds.py`."""
 SERVER_RULES = 4
 """A replaced model behind a URL gets no traffic, a change of `otherPaths` needs no steps,
 failures that two servers share cause no rollback, and a loss on immature labels pauses."""

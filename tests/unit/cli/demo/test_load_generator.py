@@ -12,7 +12,7 @@ from sluice.services.demo.requests import Request
 from sluice.services.demo.scenario import Traffic
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 from support.eventually import eventually
 from support.servers.answering_server import answering
 

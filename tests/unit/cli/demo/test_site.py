@@ -4,7 +4,7 @@ import pytest
 from sluice.services.demo.site import ClusterSite
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.house import ROOT
 from support.messages import raises
 

@@ -17,9 +17,9 @@ from sluice.services.demo.workspace import (
 )
 from sluice_core.errors import PortTakenError
 from sluice_kube.errors import ExternalError
-from sluice_operator.laptop.home import Home
-from sluice_operator.laptop.lock import hold_lock
-from sluice_operator.local.free_ports import PortPool
+from sluice_operator.backend.local.free_ports import PortPool
+from sluice_operator.local_mode.home import Home
+from sluice_operator.local_mode.lock import hold_lock
 from support.cli.printed import assert_line, find_numbers
 from support.messages import raises
 

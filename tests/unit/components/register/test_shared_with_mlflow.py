@@ -35,7 +35,7 @@ from sluice_components.registry import Reference, connect, folder_of, version_by
 from sluice_components.registry_address import find_addresses, sqlite_file, sqlite_uri
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision
-from sluice_operator.local.model_servers import resolve_path
+from sluice_operator.backend.local.model_servers import resolve_path
 from sluice_operator.registry.interface import RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_package.errors import PackageError

@@ -10,7 +10,7 @@ from sluice_ledger.records import ArmOutcomes
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.corrections import Corrections
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from support.ledger.rows import answered, truth
 from support.monitor.labelled_traffic import START, build_reference, classify
 from support.monitor.monitored_model import MonitoredModel

@@ -6,7 +6,7 @@ from uuid import uuid4
 import pytest
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.server.metrics import MonitorCollector
-from sluice_operator.laptop.home import Home
+from sluice_operator.local_mode.home import Home
 from sluice_package.holdout import HoldoutPerformance
 from sluice_package.segments import SegmentPerformance
 from support.ledger.rows import answered, happened, truth

@@ -13,8 +13,8 @@ from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, ROLLOUT_ACT
 from sluice_ledger.audit import AuditKind
 from sluice_operator.controller.audit import writer
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import NAMESPACE
 from support.eventually import eventually
 from support.local.audited import AuditedLaptop
 from support.local.simulated import FAILING, NAME

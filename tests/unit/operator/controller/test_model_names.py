@@ -11,7 +11,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.settings import Settings
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name

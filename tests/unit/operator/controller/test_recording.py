@@ -10,7 +10,7 @@ from sluice.services.monitor.view import read_views
 from sluice_core.api.recording import Recording
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.recording import RecordingSync, describe_recording
-from sluice_operator.laptop import controller
+from sluice_operator.local_mode import controller
 from support.eventually import eventually
 from support.ledger.inputs import POLICY, record_inputs
 from support.local.audited import AuditedLaptop

@@ -2,7 +2,7 @@
 
 import pytest
 from sluice_kube.resources import SELDON_SERVER, Object
-from sluice_operator.seldon.server_capacity import KEEPS_ROUTES
+from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from support.operator.world import KEY, NAMESPACE, OperatorWorld
 
 

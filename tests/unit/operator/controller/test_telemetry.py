@@ -10,7 +10,7 @@ from sluice_core.phase import Phase
 from sluice_core.telemetry.export import export_metrics, find_protocol
 from sluice_core.types import ActionVerb
 from sluice_operator.controller.tracing import RunListener, export_traces, ignore_run
-from sluice_operator.laptop.controller import Controller
+from sluice_operator.local_mode.controller import Controller
 from support.eventually import eventually
 from support.local.simulated import FAILING, SimulatedLaptop, wanted
 from support.servers.otlp import (

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sluice_core.types import Arm, GateQuery, Window
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.evidence.envoy import (
     BAD,
     EXISTS,
@@ -14,7 +15,6 @@ from sluice_operator.evidence.envoy import (
     count_errors,
     window_since_cursor,
 )
-from sluice_operator.local.free_ports import PortPool
 from support.messages import assert_message
 
 

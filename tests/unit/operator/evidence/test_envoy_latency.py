@@ -6,6 +6,7 @@ from datetime import timedelta
 import pytest
 from sluice_core.types import Arm, CategoryCounts, GateQuery, Window
 from sluice_kube.errors import ExternalError
+from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.evidence.envoy import (
     LAUNCH,
     EnvoyCounters,
@@ -14,7 +15,6 @@ from sluice_operator.evidence.envoy import (
     parse_stats,
     window_from_stats,
 )
-from sluice_operator.local.free_ports import PortPool
 from support.messages import assert_message, raises
 
 

@@ -11,9 +11,9 @@ from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import AUTOSCALER, CONFIG_MAP, DEPLOYMENT, POD, SERVICE
+from sluice_operator.backend.kubernetes.routes import read_upstreams
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
-from sluice_operator.kubernetes.routes import read_upstreams
 from support.kube.faults import Killed
 from support.kube.workloads import WorkloadWorld
 from support.messages import raises

@@ -6,8 +6,8 @@ import time
 import pytest
 from sluice_core.local.cpu_usage import CpuActivity, CpuTime, read_cpu_time, scale_timeout
 from sluice_core.local.process import Process
-from sluice_operator.local.model_servers import health_timeout
-from sluice_operator.local.supervisor import MISSES_HUNG
+from sluice_operator.backend.local.model_servers import health_timeout
+from sluice_operator.backend.local.supervisor import MISSES_HUNG
 from support.eventually import eventually
 from support.portable import each_system  # noqa: F401
 

@@ -2,7 +2,7 @@ import socket
 
 import pytest
 from sluice_core.errors import PortTakenError, ServingEngineError
-from sluice_operator.local.free_ports import PortPool, is_free, require_free_port
+from sluice_operator.backend.local.free_ports import PortPool, is_free, require_free_port
 from support.messages import raises
 
 
@@ -45,8 +45,8 @@ def test_a_pool_skips_a_port_that_is_in_use():
 
 
 def test_a_port_is_taken_if_it_has_a_listener_even_where_binding_it_succeeds(monkeypatch):
-    monkeypatch.setattr("sluice_operator.local.free_ports.CAN_SHADOW_PORTS", True)
-    monkeypatch.setattr("sluice_operator.local.free_ports._try_bind", lambda *_: None)
+    monkeypatch.setattr("sluice_operator.backend.local.free_ports.CAN_SHADOW_PORTS", True)
+    monkeypatch.setattr("sluice_operator.backend.local.free_ports._try_bind", lambda *_: None)
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         port = other.getsockname()[1]

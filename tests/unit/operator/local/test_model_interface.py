@@ -4,7 +4,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import httpx
-from sluice_operator.local.model_servers import ModelServer, ModelServerConfig
+from sluice_operator.backend.local.model_servers import ModelServer, ModelServerConfig
 from sluice_operator.rollout.interface_changes import find_input_changes
 from sluice_package.contract import Contract
 from sluice_package.layout import CONTRACT

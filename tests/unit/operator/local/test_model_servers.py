@@ -1,7 +1,7 @@
 import pytest
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision
-from sluice_operator.local.model_servers import resolve_path
+from sluice_operator.backend.local.model_servers import resolve_path
 from support.messages import raises
 
 

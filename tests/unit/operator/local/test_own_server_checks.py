@@ -4,8 +4,8 @@ import pytest
 from sluice_core.api.server import Server
 from sluice_core.errors import SpecError
 from sluice_core.phase import Phase
-from sluice_operator.local.model_servers import check_server
-from sluice_operator.local.supervisor import MISSES_LOST, Health, ProgramState
+from sluice_operator.backend.local.model_servers import check_server
+from sluice_operator.backend.local.supervisor import MISSES_LOST, Health, ProgramState
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.revision import build_revision
 from support.rollout.specs import CANDIDATE_URI, sight, spec, status

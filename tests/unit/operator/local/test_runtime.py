@@ -4,7 +4,7 @@ from pathlib import Path
 
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision
-from sluice_operator.local.runtime import (
+from sluice_operator.backend.local.runtime import (
     ModelServerPorts,
     ModelServerSpec,
     ServingRuntime,

@@ -1,4 +1,4 @@
-from sluice_operator.local.smoke_test import MAX_EXAMPLES, build_smoke_requests
+from sluice_operator.backend.local.smoke_test import MAX_EXAMPLES, build_smoke_requests
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, ColumnType, Schema
 

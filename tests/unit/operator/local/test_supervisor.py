@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from sluice_core.local.cpu_usage import CpuActivity
 from sluice_core.local.process import Process
-from sluice_operator.local.supervisor import (
+from sluice_operator.backend.local.supervisor import (
     MISSES_HUNG,
     MISSES_LOST,
     MISSES_STARVED,

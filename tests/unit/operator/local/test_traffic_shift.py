@@ -2,13 +2,17 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.types import DesiredTraffic, Revision, Routes
+from sluice_operator.backend.local.traffic_shift import (
+    DrainingRevision,
+    can_stop,
+    desired_revisions,
+)
 from sluice_operator.gateway.traffic import (
     interim_routes,
     is_routed,
     revisions_gaining_traffic,
     revisions_not_ready,
 )
-from sluice_operator.local.traffic_shift import DrainingRevision, can_stop, desired_revisions
 
 ONE, TWO = Revision(name="one", uri="/m/1"), Revision(name="two", uri="/m/2")
 BOTH = DesiredTraffic(stable=ONE, candidate=TWO)

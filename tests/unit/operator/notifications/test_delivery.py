@@ -19,8 +19,8 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
-from sluice_operator.laptop.controller import Controller
-from sluice_operator.laptop.home import NAMESPACE
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.notifications.outbox import Audience, build_outbox
 from sluice_operator.notifications.receivers import ReceiversFile

@@ -27,8 +27,8 @@ from sluice_operator.controller.restore import parse_status
 from sluice_operator.rollout import digest
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.digest import compute_digest, compute_digest_v1, compute_digest_v2
-from sluice_operator.rollout.frozen_texts import WAITING_CODES, WORDINGS
 from sluice_operator.rollout.gates import format_findings
+from sluice_operator.rollout.legacy.frozen_texts import WAITING_CODES, WORDINGS
 from sluice_operator.rollout.replay import (
     entry_from_dict,
     replay_entries,

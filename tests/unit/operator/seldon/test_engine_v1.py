@@ -8,8 +8,8 @@ from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
+from sluice_operator.backend.seldon.version import V1
 from sluice_operator.backend.target import LedgerToken
-from sluice_operator.seldon.version import V1
 from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, THREE, TWO, SeldonWorld, only

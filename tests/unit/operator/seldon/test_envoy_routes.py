@@ -10,8 +10,8 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from sluice_core.types import Routes
 from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.backend.target import DeploymentTarget
-from sluice_operator.seldon.envoy_routes import EnvoyRoutes
 from support.eventually import eventually
 from support.messages import raises
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for

@@ -6,8 +6,8 @@ import pytest
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
-from sluice_operator.seldon.prune import SERVER_FINALIZER
-from sluice_operator.seldon.server_capacity import KEEPS_ROUTES
+from sluice_operator.backend.seldon.prune import SERVER_FINALIZER
+from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)

@@ -5,7 +5,7 @@ import json
 import pytest
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
-from sluice_operator.seldon.route_table import RouteTable
+from sluice_operator.backend.seldon.route_table import RouteTable
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for
 from support.seldon.painter import paint
 from support.seldon.states import Manner, model_routes, refusal

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import SELDON_DEPLOYMENT, SELDON_MODEL
-from sluice_operator.seldon.version import V1
+from sluice_operator.backend.seldon.version import V1
 from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only

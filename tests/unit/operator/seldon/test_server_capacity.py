@@ -6,7 +6,7 @@ import pytest
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
-from sluice_operator.seldon.server_capacity import KEEPS_ROUTES, find_capacity
+from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision

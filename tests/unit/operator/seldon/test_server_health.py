@@ -7,7 +7,7 @@ from sluice_core.api.autoscaling import Autoscaling
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER, STATEFUL_SET
-from sluice_operator.seldon.server_capacity import read_size
+from sluice_operator.backend.seldon.server_capacity import read_size
 from support.seldon.world import NAMESPACE, ONE, TWO, SeldonWorld
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)

@@ -4,7 +4,7 @@ import pytest
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_operator.backend.observed import ObservedObjects, Readiness
-from sluice_operator.seldon.traffic import Fallback, require_supported, safe_routes
+from sluice_operator.backend.seldon.traffic import Fallback, require_supported, safe_routes
 from support.messages import raises
 from support.seldon.world import DEPLOYMENT, ONE, TWO, only
 

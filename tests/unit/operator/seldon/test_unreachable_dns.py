@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 import pytest
 from sluice_core.types import DesiredTraffic
 from sluice_operator.backend.errors import RouterError
-from sluice_operator.seldon import envoy_addresses
-from sluice_operator.seldon.envoy_addresses import LOOKUP_SECONDS, EnvoyAddresses
+from sluice_operator.backend.seldon import envoy_addresses
+from sluice_operator.backend.seldon.envoy_addresses import LOOKUP_SECONDS, EnvoyAddresses
 from support.eventually import eventually
 from support.seldon.world import DEPLOYMENT, ONE, TWO, SeldonWorld, only
 

@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 
+from sluice_operator.backend.kubernetes.routes import LoadedRoutes
 from sluice_operator.controller.gateway.conditions import LOADED, build_unconfirmed
 from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import (
@@ -33,7 +34,6 @@ from sluice_operator.controller.gateway.user_watch import NOT_SCRAPED, UserWatch
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.evidence.prometheus.counters import CACHED_MS
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.routes import LoadedRoutes
 from sluice_operator.rollout.conditions import Condition
 
 PASS_SECONDS = 1.0

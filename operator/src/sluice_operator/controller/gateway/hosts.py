@@ -22,6 +22,11 @@ from sluice_kube.resources import (
     resource_version,
 )
 
+from sluice_operator.backend.kubernetes.routes import (
+    LoadedRoutes,
+    read_upstreams,
+    require_listed,
+)
 from sluice_operator.gateway.cluster_names import resembles_revision
 from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
 from sluice_operator.gateway.fallback import build_route_config, read_revisions
@@ -31,11 +36,6 @@ from sluice_operator.gateway.server_routes import read_paths
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kubernetes.routes import (
-    LoadedRoutes,
-    read_upstreams,
-    require_listed,
-)
 
 REFRESH_SECONDS = 5.0
 """The interval between reads of a Secret. A watch would require permission to list Secrets."""

@@ -1,0 +1,222 @@
+"""Loads an attempt's record from a state directory, a cluster or a RolloutRun file."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from pathlib import Path
+from typing import Any
+
+import yaml
+from sluice_core.errors import SpecError
+from sluice_operator.controller.journal import entries_of
+from sluice_operator.controller.portable_replay import replay_portably
+from sluice_operator.controller.status import parse_time
+from sluice_operator.controller.stored_messages import restore_message
+from sluice_operator.local_mode.home import Home
+from sluice_operator.rollout.replay import ReplayedDecision
+from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
+
+from sluice.services.history.verify_record import find_mismatches
+from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.home import open_home
+from sluice.services.installation.target import Target
+
+Plain = Mapping[str, Any]
+
+DIFFERS = "differs from the record"
+_OTHER_PROCESSOR = (
+    "its checksum differs. In records of Sluice 0.1 and 0.2, the checksum depends on the processor,"
+    " so either another kind of processor wrote this record or it was edited. Replay it on the"
+    " operator's platform; an x86-64 processor with AVX-512 also verifies records made without it"
+)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReplayedAttempt:
+    """One attempt with its replayed decisions."""
+
+    name: str
+    attempt: int
+    replay: Sequence[ReplayedDecision]
+    sources: Mapping[str, str]
+    """The query behind each gate's counts, where it is known."""
+    notes: Sequence[str] = ()
+    """Notes on missing parts of the record."""
+    mismatches: Mapping[int, str] = field(default_factory=dict)
+    """The differences between the displayed decisions and the journal, by decision number."""
+    later_events: Sequence[tuple[str, str]] = ()
+    """The reason and message of each finding that was recorded after the next attempt began."""
+
+    def difference(self, number: int) -> str:
+        """Describe how a replayed decision differs from the record, or return an empty string."""
+        if self.is_unverifiable(number):
+            return _OTHER_PROCESSOR
+        if not self.replay[number - 1].equal:
+            return "the replay produced a different decision"
+        return self.mismatches.get(number, "")
+
+    def describe_mismatch(self, number: int) -> str:
+        """Return the rest of a sentence about a decision that does not match."""
+        if self.is_unverifiable(number):
+            return f"cannot be verified on this machine: {self.difference(number)}"
+        return f"{DIFFERS}: {self.difference(number)}"
+
+    def is_unverifiable(self, number: int) -> bool:
+        """Return whether only a digest differs, and another processor could explain that."""
+        one = self.replay[number - 1]
+        return not (one.equal or self.mismatches) and one.depends_on_processor
+
+    @property
+    def mismatched(self) -> Iterator[int]:
+        """Numbers of the decisions that differ from what was recorded."""
+        numbers = range(1, len(self.replay) + 1)
+        return (number for number in numbers if self.difference(number))
+
+
+def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAttempt:
+    """Load and replay an attempt. Number 0 selects the latest.
+
+    A YAML file may hold one RolloutRun, a list of them, or several documents.
+
+    Raises:
+        SpecError: The record does not exist or is incomplete.
+        JournalError: The record is corrupt.
+    """
+    if isinstance(source, Path):
+        return _attempt_from_runs(_read_runs(source), name, attempt, str(source))
+    if not name:
+        raise SpecError(
+            "specify a ModelDeployment, or pass a file with its RolloutRun to -f",
+            code="MissingArgument",
+        )
+    if folder := choose_installation(source).locate_file():
+        return _attempt_from_home(open_home(folder), name, attempt)
+    from sluice.services.history.cluster import list_runs  # noqa: PLC0415 - slow to import
+
+    runs = list_runs(source, name)
+    return _attempt_from_runs(runs, name, attempt, f"namespace {runs[0]['metadata']['namespace']}")
+
+
+def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:
+    runs = [run for run in home.rollouts.runs(name) if not run["spec"].get("page")]
+    number = attempt or max((run["spec"]["attempt"] for run in runs), default=0)
+    number = number or home.status(name).attempt
+    replay = tuple(home.replay(name, number))
+    if not replay:
+        home.rollouts.find(name)
+        raise SpecError(
+            f"{name}: attempt {number} has no record in {home.root}", code="AttemptNotFound"
+        )
+    decisions = [
+        decision
+        for run in runs
+        if run["spec"]["attempt"] == number
+        for decision in run.get("status", {}).get("decisions", ())
+    ]
+    return ReplayedAttempt(
+        name=name,
+        attempt=number,
+        replay=replay,
+        sources=dict(_evidence_sources(decisions)),
+        notes=_missing_periods(replay),
+        mismatches=dict(find_mismatches(replay, decisions)),
+        later_events=_list_later_events(replay, decisions),
+    )
+
+
+def _list_later_events(
+    replay: Sequence[ReplayedDecision], decisions: Sequence[Plain]
+) -> list[tuple[str, str]]:
+    later = (one for one in decisions if parse_time(one["at"]) > replay[-1].seen.now)
+    return [(one.get("reason", ""), restore_message(one.get("message", ""), one)) for one in later]
+
+
+def _read_runs(path: Path) -> list[Plain]:
+    try:
+        documents = load_yaml_documents(path.read_text(encoding="utf-8"), MACHINE_FILE_LIMITS)
+    except yaml.YAMLError as error:
+        raise SpecError(
+            f"{path}: invalid YAML: {' '.join(str(error).split())}", code="InvalidYaml"
+        ) from error
+    maps = (one for one in documents if isinstance(one, dict))
+    flat = [item for one in maps for item in one.get("items") or [one]]
+    runs: list[Plain] = [
+        one for one in flat if isinstance(one, dict) and one.get("kind") == "RolloutRun"
+    ]
+    for run in runs:
+        _check_complete(run, path)
+    return runs
+
+
+def _check_complete(run: Plain, path: Path) -> None:
+    spec, metadata = run.get("spec") or {}, run.get("metadata") or {}
+    if "deployment" not in spec or "attempt" not in spec or "name" not in metadata:
+        raise SpecError(
+            f"{path}: a RolloutRun lacks metadata.name, spec.deployment or spec.attempt",
+            hint="export it with `kubectl get rrun NAME -o yaml`",
+            code="InvalidRolloutRun",
+        )
+
+
+def _attempt_from_runs(
+    runs: Sequence[Plain], name: str, attempt: int, location: str
+) -> ReplayedAttempt:
+    mine = [run for run in runs if name in {"", run["spec"]["deployment"]}]
+    number = attempt or max((run["spec"]["attempt"] for run in mine), default=0)
+    found = [run for run in mine if run["spec"]["attempt"] == number]
+    whole = next((run for run in found if not run["spec"].get("page")), None)
+    if whole is None:
+        raise SpecError(_format_missing(runs, name, attempt, location), code="RolloutRunNotFound")
+    replay = tuple(replay_portably(entries_of(found)))
+    if not replay:
+        raise SpecError(
+            f"{whole['metadata']['name']}: its journal is empty, so it cannot be replayed; older"
+            " versions of the operator recorded no journal",
+            code="EmptyJournal",
+        )
+    decisions = whole["status"].get("decisions", ())
+    return ReplayedAttempt(
+        name=whole["spec"]["deployment"],
+        attempt=number,
+        replay=replay,
+        sources=dict(_evidence_sources(decisions)),
+        notes=(*_missing_beginning(whole, replay), *_missing_periods(replay)),
+        mismatches=dict(find_mismatches(replay, decisions)),
+        later_events=_list_later_events(replay, decisions),
+    )
+
+
+def _format_missing(runs: Sequence[Plain], name: str, attempt: int, location: str) -> str:
+    """Return the error for a missing record, listing the records that exist."""
+    of = f" of attempt {attempt}" if attempt else ""
+    names = sorted(
+        {f"{run['spec']['deployment']} attempt {run['spec']['attempt']}" for run in runs}
+    )
+    known = ", ".join(names) or "none"
+    return f"{name or 'RolloutRun'}: no record{of} in {location}; available records: {known}"
+
+
+def _evidence_sources(decisions: Sequence[Plain]) -> Iterator[tuple[str, str]]:
+    for decision in decisions:
+        for gate in decision.get("gates", ()):
+            if gate.get("source"):
+                yield gate["name"], gate["source"]
+
+
+def _missing_beginning(run: Plain, replay: Sequence[ReplayedDecision]) -> Iterator[str]:
+    """Yield a note if the record lacks the first passes of the attempt."""
+    first = replay[0]
+    if first.before.attempt == first.decision.status.attempt:
+        yield (
+            f"the record starts at {first.seen.now:%Y-%m-%d %H:%M:%S}, but the attempt began at"
+            f" {run['status'].get('startedAt', 'an unknown time')}"
+        )
+
+
+def _missing_periods(replay: Sequence[ReplayedDecision]) -> tuple[str, ...]:
+    """Describe the gaps in which an earlier process ran passes but could not record them."""
+    return tuple(
+        f"decisions from {one.seen.now:%H:%M:%S} to {other.seen.now:%H:%M:%S} were not recorded"
+        for one, other in pairwise(replay)
+        if other.resumed
+    )

@@ -1,0 +1,144 @@
+"""Applies and deletes ModelDeployments, gate templates and governance objects in a cluster."""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from sluice_base.text import Text
+from sluice_core.api.approval import ModelApproval
+from sluice_core.api.attestation import ModelAttestation
+from sluice_core.api.gate_templates import Template
+from sluice_core.api.load import Documents
+from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
+from sluice_core.api.validation.governance import GovernanceObject
+from sluice_core.errors import SpecError
+from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of, namespace_of
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.local_mode.home import TEMPLATES
+
+from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.cluster.presence import warn_if_not_installed
+from sluice.services.installation.governance_objects import (
+    KINDS,
+    check_records,
+    create_record,
+    delete_governance_object,
+)
+from sluice.services.installation.object_names import DEPLOYMENT, parse_object_name
+from sluice.services.installation.replicas import describe_single_replica, read_needed_replicas
+from sluice.services.installation.target import Target, name_namespace
+from sluice.services.messages.notices import warn
+
+_Document = ModelDeployment | Template | GovernanceObject
+_KINDS = {kind.kind: kind for kind in (MODEL_DEPLOYMENT, *TEMPLATES.values(), *KINDS.values())}
+
+
+def apply_documents(
+    wanted: Documents, source: str, target: Target, on_applied: Callable[[str], None]
+) -> Target:
+    """Apply objects, deployments last, and return the target with the namespace that they specify.
+
+    Args:
+        wanted: The objects.
+        source: Where they come from, for messages.
+        target: The cluster.
+        on_applied: Receives `KIND/NAME` of each object as soon as it is applied.
+
+    Raises:
+        SpecError: An object is for another namespace, or references a missing template. Nothing
+            is applied in that case.
+    """
+    documents: list[_Document] = [*wanted.governance, *wanted.templates, *wanted.deployments]
+    target = replace(target, namespace=_choose_namespace(source, documents, target.namespace))
+    objects = ClusterObjects(target)
+    for one in wanted.deployments:
+        try:
+            objects.in_force(one.spec, wanted.gates)
+        except SpecError as error:
+            raise SpecError.wrap(error, f"{one.metadata.name}: ") from error
+    warn_if_not_installed(target)
+    check_records(objects.api, objects.namespace, wanted.governance)
+    for document in documents:
+        _store(objects, document)
+        on_applied(f"{document.kind.lower()}/{document.metadata.name}")
+    for one in wanted.deployments:
+        problem = describe_single_replica(one.spec.model_dump(mode="json", by_alias=True))
+        if problem and read_needed_replicas(objects.api, objects.namespace) > 1:
+            warn(f"{one.metadata.name}: {problem}")
+    return target
+
+
+def _store(objects: ClusterObjects, document: _Document) -> None:
+    if isinstance(document, ModelApproval | ModelAttestation):
+        create_record(objects.api, objects.namespace, document)
+        return
+    # Send only what the file specifies, as kubectl does.
+    body = document.model_dump(mode="json", by_alias=True, exclude_none=True, exclude_unset=True)
+    objects.put(_KINDS[document.kind], body)
+
+
+def _choose_namespace(source: str, documents: list[_Document], given: str) -> str:
+    """Return the namespace that -n and the file agree on, or an empty string if there is none."""
+    for one in documents:
+        stated = str((one.metadata.model_extra or {}).get("namespace") or "")
+        if not _KINDS[one.kind].namespaced or not stated:
+            continue
+        if given not in {"", stated}:
+            raise SpecError(
+                f"{source}: {one.metadata.name} has metadata.namespace {stated}, but the file is"
+                f" being applied to {given}",
+                hint=Text("change or remove that field, or use {}", name_namespace(stated)),
+                code="NamespaceMismatch",
+            )
+        given = stated
+    return given
+
+
+def delete_object(name: str, target: Target) -> str:
+    """Delete an object, and describe the result.
+
+    Raises:
+        SpecError: There is no such object, or a deployment still references the template.
+    """
+    kind, plain = parse_object_name(name)
+    objects = ClusterObjects(target)
+    if isinstance(kind, Kind):
+        return delete_governance_object(objects.api, objects.namespace, kind, plain)
+    if kind is not None:
+        _delete_template(objects, kind, plain)
+        return f"{kind.lower()}/{plain} deleted"
+    rollouts = Rollouts(cluster=objects.api, namespace=objects.namespace)
+    if plain not in rollouts.names():
+        warn_if_not_installed(target)
+        raise SpecError(
+            f"{plain}: deployment not found in namespace {objects.namespace}; existing deployments:"
+            f" {', '.join(rollouts.names()) or 'none'}",
+            code="DeploymentNotFound",
+            params={"deployment": plain},
+        )
+    objects.api.delete(MODEL_DEPLOYMENT, objects.namespace, plain)
+    return f"{DEPLOYMENT}/{plain} is being deleted"
+
+
+def _delete_template(objects: ClusterObjects, kind: TemplateKind, name: str) -> None:
+    scope = objects.scope(TEMPLATES[kind])
+    known = [name_of(body) for body in objects.api.list(TEMPLATES[kind], scope)]
+    if name not in known:
+        raise SpecError(
+            f"{name}: {kind} not found in {f'namespace {scope}' if scope else 'the cluster'};"
+            f" existing templates: {', '.join(known) or 'none'}",
+            code="ObjectNotFound",
+        )
+    users = [
+        f"{namespace_of(body)}/{name_of(body)}"
+        for body in objects.api.list(MODEL_DEPLOYMENT, scope)
+        for ref in body["spec"].get("gateTemplates") or ()
+        if (ref.get("kind", TemplateKind.GATE_TEMPLATE), ref["name"]) == (kind, name)
+        and "deletionTimestamp" not in body["metadata"]
+    ]
+    if users:
+        raise SpecError(
+            f"{kind} {name} is still used by {', '.join(users)}",
+            hint="remove it from their spec.gateTemplates, or delete those deployments first",
+            code="TemplateInUse",
+        )
+    objects.api.delete(TEMPLATES[kind], scope, name)

@@ -1,0 +1,1 @@
+"""The rules and texts of earlier releases, which exist only to replay old records."""

@@ -1,0 +1,249 @@
+"""Gates on a real ledger's pair log, through the controller, its restarts and its record."""
+
+import random
+import re
+from dataclasses import replace
+from datetime import timedelta
+
+import numpy as np
+import pytest
+from sluice.services.history.explain import format_outcome
+from sluice.services.history.source import _attempt_from_home
+from sluice.services.review.queue import ReviewQueue
+from sluice.services.rollouts.view import build_view
+from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.phase import Phase
+from sluice_core.tally import Tally, TallyQuery
+from sluice_core.types import ActionVerb, GateQuery, ModelComparison
+from sluice_judge.pairs import table
+from sluice_operator.evidence.by_metric import EvidenceByMetric
+from sluice_operator.evidence.ledger import LedgerEvidence
+from sluice_operator.local_mode.controller import Controller
+from sluice_operator.simulation.pair_log import SimulatedPairLog
+from support.ledger.rows import answered, truth
+from support.ledger.world import sqlite_world
+from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
+from support.rollout.pairs import ACCURACY, DETECT, DETECTION, HOUR, binary, shadow_policy
+
+ROWS = 1_200
+STABLE, CANDIDATE = revision_name("1"), revision_name("2")
+QUERY = GateQuery(
+    gate="g",
+    metric="BrierScore",
+    comparison="Paired",
+    stable=STABLE,
+    candidate=CANDIDATE,
+    tally=TallyQuery(positive="1"),
+    since=0,
+)
+
+
+@pytest.fixture
+def world(tmp_path):
+    with sqlite_world(tmp_path) as made:
+        yield made
+
+
+@pytest.fixture
+def ledger(world):
+    with world.open() as opened:
+        yield opened
+
+
+@pytest.fixture
+def laptop(tmp_path, ledger):
+    class Laptop(SimulatedLaptop):
+        def restart(self):
+            clients = replace(
+                self.world.clients,
+                evidence=EvidenceByMetric(
+                    dict.fromkeys(LedgerEvidence.METRICS, LedgerEvidence(lambda: ledger))
+                ),
+                compare_models=lambda *_: ModelComparison(task="Classification", objective=DETECT),
+                builtin_metrics=frozenset(TALLY_METRICS),
+            )
+            self.controller = Controller(self.home, clients, self.hear, clock=lambda: self.seconds)
+
+    return Laptop.at(tmp_path / "home").wants("1").until(Phase.HEALTHY)
+
+
+def predict(ledger, pairs, rows=range(ROWS), *, mirrored=True):
+    ledger.append_predictions(
+        answered(
+            f"r{row}",
+            name,
+            str(pairs.predictions[model, row]),
+            deployment=NAME,
+            confidence=float(pairs.confidences[model, row]),
+            mirrored=bool(model) and mirrored,
+        )
+        for model, name in enumerate((STABLE, CANDIDATE))
+        for row in rows
+    )
+
+
+def label(ledger, labels, rows=range(ROWS)):
+    ledger.append_labels(truth(f"r{row}", str(labels[row]), correction=True) for row in rows)
+
+
+def start(laptop, gate, **policy):
+    laptop.home.apply(wanted("2", **shadow_policy(gate, **policy)))
+    laptop.until(Phase.SHADOWING).run(2)
+
+
+def find_quality(laptop):
+    conditions = build_view(laptop.home.rollouts.find(NAME))["conditions"]
+    return next(one["reason"] for one in conditions if one["type"] == "QualityJudged")
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_the_sums_depend_on_neither_order_nor_restarts_nor_earlier_labels(world, ledger, seed):
+    pairs, rng, tally, cursor = binary(noise=1), random.Random(seed), Tally(), ""
+    wrong = (np.full(300, "1"), np.full(300, "0"))
+    for first in range(0, 300, 50):
+        steps = [(label, one) for one in (*wrong, pairs.labels)]
+        steps.insert(rng.randrange(4), (predict, pairs))
+        for write, values in steps:
+            write(ledger, values, range(first, first + 50))
+            world.clock.turn(rng.choice((0, 30, 3_000)))
+            source = LedgerEvidence(lambda: ledger)
+            (window,) = source.windows(NAME, (replace(QUERY, cursor=cursor),))
+            tally, cursor = table.add_tallies(tally, window.tally), window.cursor
+    expected = SimulatedPairLog(pairs).window(QUERY, 300 * HOUR // len(pairs.labels)).tally
+    found, known = (np.sum(list(one.cohorts.values()), axis=0) for one in (tally, expected))
+    assert found[: table.CORRECTED] == pytest.approx(known[: table.CORRECTED])
+    assert len(tally.cohorts) > 1
+
+
+def test_the_rows_of_a_named_user_share_a_bucket_with_their_late_labels(ledger):
+    ledger.append_predictions(
+        answered(
+            f"r{row}",
+            name,
+            "1",
+            deployment=NAME,
+            confidence=0.9,
+            mirrored=name == CANDIDATE,
+            subject=f"user{row // 10}" if row < 30 else None,
+        )
+        for name in (STABLE, CANDIDATE)
+        for row in range(40)
+    )
+    label(ledger, ["0"] * 40, range(40))
+    (window,) = LedgerEvidence(lambda: ledger).windows(NAME, (QUERY,))
+    counts = [(one[0], one[table.USER_LOSSES.start]) for one in window.tally.users.values()]
+    assert counts == [(10, 10)] * 3
+
+
+def test_a_maturity_beyond_the_retention_is_reported(ledger):
+    class ShortRetention:
+        last_arrival, put_document = ledger.last_arrival, ledger.put_document
+
+        def query(self, query):
+            return replace(ledger.query(query), retention_seconds=30 * 86_400)
+
+    query = replace(QUERY, maturity=timedelta(days=60))
+    (window,) = LedgerEvidence(ShortRetention).windows(NAME, (query,))
+    assert "period to 90 days" in window.error
+
+
+@pytest.mark.slow
+def test_a_trade_off_and_its_acceptance_survive_restarts_and_replay(laptop, ledger):
+    start(laptop, DETECTION)
+    predict(ledger, pairs := binary(flags=2))
+    label(ledger, pairs.labels)
+    laptop.run(3).restart()
+    assert (laptop.run(2).status.pause.reason, find_quality(laptop)) == (
+        "TradeOff",
+        "QualityTradeOff",
+    )
+    laptop.ask(ActionVerb.ACCEPT, "2")
+    laptop.run(1).restart()
+    assert laptop.until(Phase.HEALTHY).status.stable.name == CANDIDATE
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+@pytest.mark.slow
+def test_corrections_overturn_a_promotion_after_a_restart(laptop, world, ledger):
+    start(laptop, ACCURACY)
+    predict(ledger, pairs := binary(noise=3))
+    label(ledger, pairs.predictions[1])
+    laptop.until(Phase.HEALTHY).run(1)
+    assert find_quality(laptop) == "QualitySafe"
+    label(ledger, pairs.labels)
+    laptop.restart()
+    laptop.run(2).restart()
+    laptop.run(2)
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+@pytest.mark.slow
+def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, ledger):
+    start(laptop, ACCURACY)
+    predict(ledger, pairs := binary(noise=3))
+    label(ledger, pairs.predictions[1])
+    laptop.until(Phase.HEALTHY).run(1)
+    laptop.home.apply(wanted("3", **shadow_policy(ACCURACY)))
+    laptop.until(Phase.SHADOWING).run(2).restart()
+    laptop.ask(ActionVerb.ABORT, "3")
+    laptop.until(Phase.ROLLED_BACK).run(2).restart()
+    label(ledger, pairs.labels)
+    laptop.run(2).restart()
+    assert CANDIDATE in laptop.run(2).status.follow_up.overturned
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert [event.reason for event in laptop.told].count("VerdictOverturned") == 1
+    laptop.ask(ActionVerb.ACCEPT, "2")
+    laptop.run(2)
+    promotion, failure = (_attempt_from_home(laptop.home, NAME, number) for number in (2, 3))
+    assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
+    assert not [*promotion.mismatched, *failure.mismatched]
+    assert re.search("was promoted .* contradict it.* A user accepted", format_outcome(promotion))
+
+
+def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):
+    steps = [{"setWeight": 50}, {"pause": {"duration": "1h"}}]
+    gates = [{"name": "shift", "metric": "LabelCoverage", "labels": {"maturity": "9h"}}]
+    laptop.home.apply(wanted("2", strategy={"type": "Canary", "steps": steps}, gates=gates))
+    laptop.until(Phase.PROGRESSING).run(2)
+    predict(ledger, pairs := binary(flags=0), mirrored=False)
+    label(ledger, pairs.labels, np.flatnonzero(pairs.labels[:ROWS] == "1"))
+    world.clock.turn(120)
+    status = laptop.run(3).status
+    assert "gate canary-recall" in status.pause.message
+    assert status.gates["canary-quality"].evidence.samples == 0
+
+
+@pytest.mark.slow
+def test_reviews_decide_through_restarts_and_their_corrections_overturn_it(laptop, ledger):
+    def review(rows, labels):
+        ledger.append_labels(
+            truth(one.request_id, str(labels[int(one.request_id[1:])]), by="ann", correction=True)
+            for one in rows
+        )
+        laptop.run(2).restart()
+
+    start(laptop, DETECTION)
+    predict(ledger, pairs := binary(noise=0.3))
+    laptop.run(3)
+    rows = ReviewQueue(ledger).read(NAME)
+    review(rows[:20], pairs.labels)
+    review(rows[20:], pairs.labels)
+    laptop.until(Phase.HEALTHY).run(1)
+    assert (find_quality(laptop), ReviewQueue(ledger).read(NAME)) == ("QualitySafe", [])
+    review(rows, np.where(pairs.predictions[1] == "1", "0", "1"))
+    laptop.run(2)
+    assert find_quality(laptop) == "VerdictOverturned"
+    assert all(one.equal for one in laptop.home.replay(NAME, 2))
+
+
+def test_unlabelled_pairs_of_an_earlier_attempt_do_not_waive_the_days(laptop, ledger):
+    pairs, later = binary(), range(ROWS, 2 * ROWS)
+    predict(ledger, pairs)
+    start(laptop, ACCURACY | {"minDays": 7, "minSamples": 500})
+    predict(ledger, pairs, later)
+    label(ledger, pairs.labels, later)
+    evidence = laptop.run(5).status.gates["quality"].evidence
+    assert (laptop.status.phase, evidence.samples) == (Phase.SHADOWING, ROWS)
+    assert evidence.verdict == "Inconclusive"
