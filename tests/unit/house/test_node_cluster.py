@@ -6,9 +6,10 @@ from pathlib import Path
 
 import pytest
 from support.house import ROOT
+from support.kube.control_plane import kubernetes_version
 
 NODE = ROOT / "tools" / "node"
-PARTS = ("settings", "message", "cluster", "process", "share", "life")
+PARTS = ("settings", "message", "cluster", "process", "share", "life", "control_plane", "build")
 
 
 def shell(script: str, home: Path, **settings: str) -> subprocess.CompletedProcess[str]:
@@ -63,6 +64,52 @@ def test_an_invalid_setting_is_rejected(tmp_path, key, value):
 def test_an_existing_cluster_cannot_be_renamed(three):
     assert shell("check_settings", three).returncode == 0
     assert "holds the cluster trio" in shell("check_settings", three, name="other").stderr
+
+
+def test_a_cluster_keeps_its_selected_kubernetes_until_it_is_wiped(three):
+    assert shell("save_settings", three, kubernetes="v1.99.2").returncode == 0
+    assert shell("refuse_other_kubernetes; echo $BIN", three).stdout == f"{three}/v1.99/bin\n"
+    (three / "state" / "lock").touch()
+    assert shell("wipe", three).returncode == 0
+    assert shell("echo $KUBERNETES_VERSION", three).stdout.strip() == kubernetes_version()
+
+
+def test_an_existing_cluster_does_not_start_with_another_kubernetes(three):
+    stubs = "check_socket_folder() { true; }; need_packages() { exit 0; }"
+    done = shell(f"{stubs}; up", three, kubernetes="v1.99.2")
+    assert done.returncode == 1
+    assert f"has Kubernetes {kubernetes_version()}: delete it" in done.stderr
+
+
+@pytest.mark.parametrize("version", ["1.99.2", "v1.99", "latest"])
+def test_an_invalid_kubernetes_version_builds_nothing(tmp_path, version):
+    done = shell("install_prebuilt() { true; }; build kubectl", tmp_path, kubernetes=version)
+    assert f"SLUICE_NODE_KUBERNETES is '{version}'" in done.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_the_module_of_a_selected_kubernetes_replaces_its_staged_libraries(tmp_path):
+    upstream = "go 1.88.0\nreplace (\n\tk8s.io/new => ./staging/src/k8s.io/new\n)\n"
+    (tmp_path / "upstream.mod").write_text(upstream)
+    script = f"""
+        go() {{ echo '{tmp_path}/upstream.mod'; }}
+        mkdir -p "$BIN"; write_kubernetes_module; enter_module kubernetes; cat go.mod
+    """
+    assert shell(script, tmp_path, kubernetes="v1.99.2").stdout.splitlines()[1:5] == [
+        "go 1.88.0",
+        "require k8s.io/kubernetes v1.99.2",
+        "replace k8s.io/new => k8s.io/new v0.99.2",
+        "tool (",
+    ]
+
+
+@pytest.mark.parametrize(("link", "is_up"), [("lo", True), ("no-such-link", False)])
+def test_kubectl_runs_only_while_the_link_to_the_node_exists(three, link, is_up):
+    (three / "state" / "admin.kubeconfig").touch()
+    script = 'mkdir -p "$BIN"; ln -s /bin/echo "$BIN/kubectl"; become_kubectl get pods'
+    done = shell(script, three, name=link)
+    assert (done.returncode == 0, "get pods" in done.stdout) == (is_up, is_up)
+    assert ("the node is down" in done.stderr) != is_up
 
 
 def test_the_name_of_another_network_interface_is_rejected(tmp_path):

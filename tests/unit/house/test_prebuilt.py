@@ -16,14 +16,14 @@ build kubectl helm
 """
 
 
-def install_with(micromamba: str, home: Path) -> subprocess.CompletedProcess[str]:
+def install_with(micromamba: str, home: Path, **more: str) -> subprocess.CompletedProcess[str]:
     """Install kubectl and helm in a new process group, with a script for micromamba."""
     (home / "micromamba").write_text(f"#!/bin/sh\necho called\n{micromamba}\n")
     (home / "micromamba").chmod(0o755)
     return subprocess.run(
         ["bash", "-euo", "pipefail", "-c", SCRIPT],
         cwd=ROOT / "tools" / "node",
-        env={"PATH": f"{home}:/usr/bin:/bin", "SLUICE_NODE_HOME": str(home)},
+        env={"PATH": f"{home}:/usr/bin:/bin", "SLUICE_NODE_HOME": str(home)} | more,
         capture_output=True,
         text=True,
         check=False,
@@ -44,3 +44,8 @@ def test_a_failed_installation_is_tried_once_per_build(micromamba, tmp_path):
     assert done.stdout.splitlines() == ["compiled kubectl", "compiled helm"]
     assert done.stderr.count("called") == 1
     assert install_with(INSTALL, tmp_path).stdout == ""
+
+
+def test_a_selected_kubernetes_is_compiled_instead(tmp_path):
+    done = install_with(INSTALL, tmp_path, SLUICE_NODE_KUBERNETES="v1.99.2")
+    assert done.stdout == "compiled kubectl\n"

@@ -18,6 +18,8 @@ build() { # build control-plane|node|all|add-ons|PROGRAM...
     all) programs=("${ALL_PROGRAMS[@]}") ;;
     add-ons) programs=("${ADD_ONS[@]}") ;;
   esac
+  [[ $KUBERNETES_VERSION =~ ^v1\.[0-9]+\.[0-9]+(-[a-z]+\.[0-9]+)?$ ]] ||
+    fail "SLUICE_NODE_KUBERNETES is '$KUBERNETES_VERSION': use a release such as $PINNED_KUBERNETES"
   for program in "${programs[@]}"; do
     refuse_unknown "$program"
   done
@@ -78,6 +80,7 @@ build_program() { # build_program PROGRAM
   find_go
   where=$(module_of "$program")
   read -r module package <<<"$where"
+  [ "$module" != kubernetes ] || write_kubernetes_module
   key=$(build_key "$module")
   is_built "$program" "$key" && return
   exec 8>"$BIN/.$program.lock"
@@ -86,8 +89,41 @@ build_program() { # build_program PROGRAM
   exec 8>&-
 }
 
+folder_of() { # folder_of MODULE
+  if [[ $1 == kubernetes && $KUBERNETES_VERSION != "$PINNED_KUBERNETES" ]]; then
+    echo "${BIN%/bin}/module-$KUBERNETES_VERSION"
+  else
+    echo "$MODULES/$1"
+  fi
+}
+
+write_kubernetes_module() { # for a version that is not pinned; Go's checksum database verifies it
+  local folder
+  folder=$(folder_of kubernetes)
+  [ ! -d "$folder" ] || return 0
+  say "downloading Kubernetes $KUBERNETES_VERSION"
+  rm -rf "$folder.unfinished"
+  mkdir "$folder.unfinished"
+  (cd "$folder.unfinished" && require_kubernetes) ||
+    fail "Kubernetes $KUBERNETES_VERSION could not be downloaded: see above"
+  mv "$folder.unfinished" "$folder"
+}
+
+require_kubernetes() { # its libraries are folders of its repository, and are published as v0.MINOR.PATCH
+  local module=k8s.io/kubernetes@$KUBERNETES_VERSION upstream
+  upstream=$(go list -m -f '{{.GoMod}}' "$module") || return
+  {
+    echo "module sluice.dev/node/kubernetes"
+    grep '^go ' "$upstream"
+    echo "require ${module/@/ }"
+    sed -nE "s#^\s*(\S+) => \./staging/.*#replace \1 => \1 v0.${KUBERNETES_VERSION#v1.}#p" "$upstream"
+    sed -n '/^tool (/,/^)/p' "$MODULES/kubernetes/go.mod"
+  } >go.mod
+  go list -mod=mod -deps tool >/dev/null
+}
+
 enter_module() { # enter_module MODULE
-  cd "$MODULES/$1" || exit
+  cd "$(folder_of "$1")" || exit
   export GOFLAGS=-gcflags=all=-dwarf=false
   # these carry little load, so build time matters more than inlining
   # the standard library keeps the flags of etcd, so that it is compiled only once
@@ -129,7 +165,7 @@ compile() { # compile PROGRAM MODULE PACKAGE KEY: install the binary atomically
   # GOGC: trade compiler memory for build time
   (enter_module "$2" && stage_source "$1" && CGO_ENABLED=0 GOGC=400 go build -mod=readonly \
     -trimpath -buildvcs=false -ldflags "$(linker_flags "$2")" -o "$unfinished" "$3") ||
-    fail "$1 could not be built from $MODULES/$2: see above"
+    fail "$1 could not be built from $(folder_of "$2"): see above"
   rm -f "$BIN/.$1.key"
   mv "$unfinished" "$BIN/$1"
   printf '%s' "$4" >"$BIN/.$1.key"

@@ -14,8 +14,15 @@ check_settings() {
       "SLUICE_NODE_HOME, or unset SLUICE_NODE_NAME and SLUICE_NODE_SUBNET"
 }
 
+refuse_other_kubernetes() {
+  [[ ! -d $PKI || $KUBERNETES_VERSION == "$SAVED_KUBERNETES" ]] ||
+    fail "the cluster has Kubernetes $SAVED_KUBERNETES: delete it with 'node down --wipe'," \
+      "or unset SLUICE_NODE_KUBERNETES"
+}
+
 save_settings() {
   echo "$CLUSTER $SUBNET" >"$SLUICE_NODE_HOME/cluster"
+  [ "$KUBERNETES_VERSION" = "$PINNED_KUBERNETES" ] || echo "$KUBERNETES_VERSION" >"$STATE/kubernetes"
 }
 
 refuse_foreign_cluster() { # the alias of a cluster's link is its home

@@ -9,6 +9,7 @@ LONGEST_RUN=80 # a socket path can have 107 characters, and some sockets are in 
 up() { # up [--control-plane | --nodes N]: start what is stopped, and print the administrator's kubeconfig
   local given=$* scope=node
   check_socket_folder "$RUN"
+  refuse_other_kubernetes
   [ "$given" != --control-plane ] || scope=control-plane
   [ "$scope" = control-plane ] || need_packages "${WORKER_PACKAGES[@]}"
   need_packages "${NETWORK_PACKAGES[@]}"

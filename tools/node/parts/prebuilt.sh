@@ -9,6 +9,7 @@ HELM4_VERSION=4.2.0
 install_prebuilt() { # install_prebuilt PROGRAM: fails if the program must be compiled instead
   [ "$1" != helm4 ] || { install_helm4 && return; }
   [[ $1 == kube* || $1 == helm ]] || return 1
+  [[ $1 == helm || $KUBERNETES_VERSION == "$PINNED_KUBERNETES" ]] || return 1
   local key="conda-forge ${CONDA_PACKAGES[*]}" prefix=$BIN/../conda
   is_built "$1" "$key" && return
   command -v micromamba >/dev/null && ! $CONDA_FAILED || return 1

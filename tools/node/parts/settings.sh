@@ -3,14 +3,18 @@
 
 SLUICE_NODE_HOME=$(realpath -m "${SLUICE_NODE_HOME:-$HOME/.cache/sluice/node}")
 MODULES=$NODE_SOURCE/modules
-KUBERNETES_VERSION=$(sed -n 's#^require k8s.io/kubernetes ##p' "$MODULES/kubernetes/go.mod")
-
-BIN=$SLUICE_NODE_HOME/${KUBERNETES_VERSION%.*}/bin # by minor version: patch versions differ by source
 IMAGES=$SLUICE_NODE_HOME/images # buildah's image store
 STATE=$SLUICE_NODE_HOME/state   # everything that `down --wipe` deletes
 RUN=$STATE/run
 PKI=$STATE/pki
 LOG=$STATE/log
+
+# A cluster keeps the version of Kubernetes that was selected for it until it is wiped.
+PINNED_KUBERNETES=$(sed -n 's#^require k8s.io/kubernetes ##p' "$MODULES/kubernetes/go.mod")
+SAVED_KUBERNETES=$PINNED_KUBERNETES
+[ ! -s "$STATE/kubernetes" ] || read -r SAVED_KUBERNETES <"$STATE/kubernetes"
+KUBERNETES_VERSION=${SLUICE_NODE_KUBERNETES:-$SAVED_KUBERNETES}
+BIN=$SLUICE_NODE_HOME/${KUBERNETES_VERSION%.*}/bin # by minor version: patch versions differ by source
 
 # A home remembers its name and subnet, so that SLUICE_NODE_HOME alone selects a cluster.
 SAVED_NAME=sluice-node
