@@ -118,7 +118,7 @@ variants: environments ## Run the variants that your changes affect; VARIANTS="t
 	@set -ef; names=$${VARIANTS-$$(PYTHONPATH=tests .venv/bin/python -m support.selection)}; \
 	[ -n "$$names" ] || { echo 'No variant is selected.'; exit; }; \
 	[ -z "$(PARTS)" ] || $(SUBMAKE) integration-programs; \
-	case $$names in *tests/images/*) IMAGE_BUILDER=node $(SUBMAKE) parts ;; esac; \
+	case $$names in *tests/images/* | *tests/e2e/test_backends* | *tests/e2e/test_stack*) IMAGE_BUILDER=node $(SUBMAKE) parts ;; esac; \
 	$(PYTEST) --variants "$$names" -n $$((2 * $(CORES))) --maxprocesses 6 --timeout 900
 
 share: .venv/.synced ## Print the variants that CI runs for HEAD, or for COMMIT
