@@ -2,11 +2,10 @@
 
 import time
 from base64 import b64decode
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
 from uuid import uuid4
 
-import httpx
 import pytest
 from sluice_client import PredictionLogger
 from support.charts.helm import HelmError
@@ -187,12 +186,6 @@ class TestCallers(ProxyContract):
             yield three
 
 
-def is_reachable(client):
-    with suppress(httpx.ConnectError):
-        return client.get("/")
-    return None
-
-
 def test_logs_lead_to_a_verdict(cluster):
     def log_and_ask(version, predict):
         labels = {uuid4().hex: row % 2 for row in range(500)}
@@ -217,7 +210,6 @@ def test_logs_lead_to_a_verdict(cluster):
         Site(stack=cluster.stack).connect("sluice-operator-verdicts") as verdicts,
         closing(PredictionLogger(url, token=log_token)) as logger,
     ):
-        eventually(partial(is_reachable, verdicts), every=0.5)  # kube-proxy adds the port later
         for version, predict, expected in (("2", lambda _: 1, "Harm"), ("3", int, "Safe")):
             served.apply_model(model | {"version": version}, {"strategy": {"type": "Shadow"}})
             assert (

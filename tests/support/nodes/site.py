@@ -1,6 +1,7 @@
 """The high-availability example on three nodes, with its replicas placed for each scenario."""
 
 import os
+import socket
 from dataclasses import dataclass
 
 import httpx
@@ -68,6 +69,8 @@ class Site:
         self.stack.apply(head | {"spec": spec})
         host = self.stack.find_host()
         node_port = self.stack.get("service", name)["spec"]["ports"][0]["nodePort"]
+        # kube-proxy adds the port later, and refuses connections until a Pod is ready
+        eventually(lambda: _is_reachable(host, node_port), within=180, every=0.2)
         return httpx.Client(
             base_url=f"http://{host}:{node_port}",
             timeout=PATIENCE_SECONDS,
@@ -114,6 +117,12 @@ class Site:
     def _replace(self, pod: str, part: str) -> None:
         kubectl("delete", "pod", pod, "-n", NAMESPACE)
         self.stack.await_rolled_out(f"deployment/sluice-{part}")
+
+
+def _is_reachable(host: str, port: int) -> bool:
+    with socket.socket() as probe:
+        probe.settimeout(5)
+        return probe.connect_ex((host, port)) == 0
 
 
 def _count_requests(pod: str, revision: str) -> float:
