@@ -301,7 +301,7 @@ class Operator:
             except Exception as error:  # noqa: BLE001 - a new watch may succeed after any error
                 _log.warning("The watch on the API server failed and will restart: %r", error)
                 self._find_unwatched()
-                if pause >= LONGEST_PAUSE_SECONDS:
+                if pause >= LONGEST_PAUSE_SECONDS >= time.monotonic() - begun:
                     until = time.monotonic() + 2 * LONGEST_PAUSE_SECONDS
                     self._watch_failure = f"the watch keeps failing: {error!r}", until
             lasted = time.monotonic() - begun

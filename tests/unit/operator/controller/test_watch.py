@@ -1,5 +1,6 @@
 """A failed watch restarts and detects the objects that were deleted in the meantime."""
 
+import asyncio
 import getpass
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -127,3 +128,20 @@ def test_an_operator_is_not_ready_while_its_watch_keeps_failing(tmp_path, monkey
         eventually(lambda: "uid not found" in operator.readiness_error(), within=WITHIN)
         monkeypatch.setattr(manager, "watch", watch)
         eventually(lambda: "watch" not in operator.readiness_error(), within=WITHIN)
+
+
+def test_one_failure_long_after_a_series_leaves_the_operator_ready(tmp_path, monkeypatch):
+    server, errors = WatchedServer(kinds=(*WATCHED_KINDS, CRD, NAMESPACE)), []
+    seconds = [0, 0, 0.7]
+
+    async def fail(*_args, **_kwargs):
+        if not seconds:
+            errors.append(operator.readiness_error())
+        await asyncio.sleep(seconds.pop(0) if seconds else 0.1)
+        raise KeyError("early" if seconds else "late")
+
+    monkeypatch.setattr(manager, "LONGEST_PAUSE_SECONDS", 0.5)
+    monkeypatch.setattr(manager, "watch", fail)
+    with run_operator(server, tmp_path) as operator:
+        eventually(lambda: errors, within=WITHIN)
+    assert "late" not in errors[0]
