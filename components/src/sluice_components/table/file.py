@@ -17,6 +17,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
+import numpy as np
 import pyarrow as pa
 from typing_extensions import override
 
@@ -197,7 +198,8 @@ class LimitedStream:
         block = bytes(self._stream.read(size))
         self._read += len(block)
         if block:
-            self.lines += block.count(b"\n") - self._is_open
+            is_break = np.frombuffer(block, np.uint8) == ord("\n")  # `bytes.count` is much slower
+            self.lines += int(np.count_nonzero(is_break)) - self._is_open
             self._is_open = not block.endswith(b"\n")
             self.lines += self._is_open
         self._file.require_size(self._read)

@@ -254,13 +254,13 @@ def _find_separator(text: str, expected: Collection[str]) -> str:
     """Return the separator that splits the most rows into the same number of fields."""
     text = text[: text.rfind("\n") + 1] or text
     scores = dict[str, tuple[bool, float, float, int]]()
-    for sign in _SEPARATORS:
+    for sign in filter(text.__contains__, _SEPARATORS):
         rows = [row for _, row in split_rows(text, sign)]
         width, count = Counter(len(row) for row in rows).most_common(1)[0] if rows else (1, 0)
         if width > 1:
             named = _find_named_row(rows[:50], expected) is not None
-            others = [other for other in _SEPARATORS if other not in {sign, ","}]
-            clean = sum(not any(o in cell for o in others) for row in rows for cell in row)
+            others = set(_SEPARATORS) - {sign, ","}
+            clean = sum(others.isdisjoint(cell) for row in rows for cell in row)
             cells = sum(map(len, rows))
             scores[sign] = (named, round(count / len(rows), 1), clean / cells, width)
     if not scores:

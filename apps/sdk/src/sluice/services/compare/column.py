@@ -71,7 +71,8 @@ class Column:
         """Whether the column has numbers, not all of which are whole."""
         if not self.is_numeric or pa.types.is_integer(self.cells.type):
             return False
-        return bool((self.numbers > np.floor(self.numbers)).any())
+        parts = np.split(self.numbers, [_SAMPLE_ROWS])  # the first rows usually decide
+        return any((one > np.floor(one)).any() for one in parts)
 
     @cached_property
     def numbers(self) -> FloatArray:
