@@ -74,7 +74,7 @@ def test_the_candidate_is_beside_stable_with_the_numbers_of_the_command(waiting,
     ]
     assert float(low) < new["accuracy"] < float(high) < float(low) + 0.1
     assert page["slice-1"].startswith("Accuracy by hour")
-    assert "scores lower on accuracy, " in page["tally"]
+    assert "scores worse on accuracy, " in page["tally"]
     assert "recall" in page["same-metrics"]
     assert page.main_actions == ["See the hold-out metrics"]
     assert "Built-in guardrails rejections, canary-quality" in page["policy"]

@@ -35,7 +35,7 @@ def enter(name, folder):
     [
         ("waiting", [], "until the promotion. No action is needed."),
         ("stopped", ["Copy"], "To start it, run: sluice up"),
-        ("approval", ["Approve"], "higher on accuracy"),
+        ("approval", ["Approve"], "better on accuracy"),
         ("outage", ["Copy"], "controller.log"),
         ("scaling", [], "The model servers cannot scale up. the quota"),
         ("unpaired", [], "To get a verdict, check that request_id"),

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from operator import itemgetter
 
 from sluice_core.api.default_gates import SLO
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.server import ServerGoal, ServerObjective, ServerResponse
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec, StrategyType
 from sluice_core.message import Message
@@ -292,7 +292,7 @@ class _LogEngine:
         if stable is None or not ages:
             return Message("NoLogs", f"no served prediction has been logged yet; {_CHECK}")
         if limit and min(ages.values()) > limit.total_seconds():
-            text = f"no served prediction has been logged for {format_duration(limit)}"
+            text = f"no served prediction has been logged for {format_with_days(limit)}"
             return Message("NoLogs", f"{text}; {_CHECK}, or raise monitor.maxSilence")
         active = _list_active(ages)
         versions = " and ".join(format_model(self._revisions[one].uri) for one in active)

@@ -237,12 +237,17 @@ def _traffic_verified(status: Status, serving: ServingStatus) -> Condition:
 
 
 def _metrics_available(status: Status) -> Condition:
-    blind = {name: state.error for name, state in status.gates.items() if state.blind_since}
+    blind: dict[str, list[str]] = {}
+    for name, state in status.gates.items():
+        if state.blind_since:
+            blind.setdefault(state.error, []).append(name)
     return Condition(
         type="MetricsAvailable",
         status=not blind,
         reason="NoCounts" if blind else "Counting",
-        message="; ".join(": ".join(filter(None, said)) for said in blind.items()),
+        message="; ".join(
+            ": ".join(filter(None, (", ".join(names), error))) for error, names in blind.items()
+        ),
     )
 
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, Forbids, Hold, HoldKind
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Spec, Step, StrategyType
 from sluice_core.clearance import Effect
 from sluice_core.phase import ActionVerb, Phase
@@ -381,7 +381,7 @@ def _build_step_hold(spec: Spec, status: Status, step: Step) -> Hold:
     else:
         kind, what = HoldKind.ANALYSIS, "its minDuration"
         if step.pause and step.pause.duration:
-            kind, what = HoldKind.PAUSE_STEP, format_duration(step.pause.duration)
+            kind, what = HoldKind.PAUSE_STEP, format_with_days(step.pause.duration)
         what = f"a verdict from {', '.join(gates)}" if gates else what
         remedy = "Wait for more requests or labels" if gates else "Wait until the time has passed"
         if needs_user := status.pause_reason is PauseReason.INCONCLUSIVE:

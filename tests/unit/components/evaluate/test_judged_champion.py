@@ -109,4 +109,4 @@ def test_an_approval_shows_the_verdict_only_against_the_same_stable_model(tmp_pa
     )
 
     assert same.endswith("was Harm.")
-    assert "lower on accuracy" in other
+    assert "worse on accuracy" in other

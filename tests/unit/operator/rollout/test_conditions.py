@@ -153,6 +153,15 @@ def test_gates_without_counts_are_named():
     assert_message(metrics.message, "errors", "better")
 
 
+def test_an_outage_that_blinds_several_gates_is_described_once():
+    gates = {
+        name: replace(one, blind_since=NOW, error="the ledger is down")
+        for name, one in create_gate_states(spec()).items()
+    }
+    message = conditions(status(gates=gates))["MetricsAvailable"].message
+    assert message == f"{', '.join(gates)}: the ledger is down"
+
+
 def test_gates_pass_once_all_objectives_are_proven_and_none_shows_harm():
     gates = dict(create_gate_states(spec()))
     gates["better"] = replace(gates["better"], evidence=Evidence(verdict=Verdict.SAFE))

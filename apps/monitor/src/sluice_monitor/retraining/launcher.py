@@ -8,7 +8,7 @@ from typing import Final, Protocol
 from pydantic import ValidationError
 from sluice_core.api.base import StatusModel
 from sluice_core.api.retraining import Retraining
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.status import Line, Text
 from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.errors import SluiceError
@@ -140,7 +140,7 @@ def report_timeout(timeout: timedelta) -> Report:
     return Report(
         state=TrainingState.FAILED,
         message=(
-            f"timed out after {format_duration(timeout)}; check the run's log, or increase"
+            f"timed out after {format_with_days(timeout)}; check the run's log, or increase"
             " spec.retraining.timeout"
         ),
     )

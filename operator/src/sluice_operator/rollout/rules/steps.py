@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from types import MappingProxyType
 
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import OnInconclusive, OnNoData, OnTimeout, Spec, Step
 from sluice_core.backtest import WAITING
 from sluice_core.message import Message
@@ -149,7 +149,7 @@ def wait_for_metrics(spec: Spec, status: Status, seen: Observation) -> RuleResul
         if state.blind_since and any(gate.name == name for gate in spec.gates)
     ]
     errors = tuple(state.error for _, state in blind)
-    text = f"Waiting for metrics: {'; '.join(errors)}"
+    text = f"Waiting for metrics: {'; '.join(dict.fromkeys(errors))}"
     waiting = Message("WaitingForMetrics", text, detail=errors)
     if seen.now - status.blind_since <= spec.no_data_limit:
         return stay(status, waiting)
@@ -157,7 +157,7 @@ def wait_for_metrics(spec: Spec, status: Status, seen: Observation) -> RuleResul
         if gate.on_no_data is OnNoData.ROLLBACK:
             limit = spec.no_data_limit
             text = (
-                f"Gate {gate.name} has had no metrics for {format_duration(limit)}: {state.error}"
+                f"Gate {gate.name} has had no metrics for {format_with_days(limit)}: {state.error}"
             )
             cause = Message(
                 "MetricsTimeout",
@@ -232,7 +232,7 @@ def _run_analysis(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
 
 
 def _format_timeout(gates: str, limit: timedelta) -> Message:
-    text = f"No verdict within {format_duration(limit)} from {gates}"
+    text = f"No verdict within {format_with_days(limit)} from {gates}"
     return Message("Inconclusive", text, limit=limit.total_seconds(), detail=gates)
 
 
@@ -244,7 +244,7 @@ def _run_backtest(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         who = "the monitor" if spec.starts_backtests else command
         text = f"Waiting for a backtest from {who}; {format_time_left(left)} left"
         return stay(status, Message(WAITING, text, seconds=left.total_seconds()))
-    late = f"No backtest within {format_duration(given.max_duration)}; run {command}"
+    late = f"No backtest within {format_with_days(given.max_duration)}; run {command}"
     message = found.message if found else Message("NoBacktest", late)
     return _end_undecided(status, now, given.on_inconclusive, message)
 
@@ -265,7 +265,7 @@ def _run_approval(spec: Spec, status: Status, step: Step, now: datetime) -> Rule
         if holding := find_holding_gates(spec, status):
             text += f"; first check {format_unproven(status, holding)}"
         return stay(status, Message("WaitingForApproval", text))
-    text = f"The rollout was not approved within {format_duration(approval.timeout)}"
+    text = f"The rollout was not approved within {format_with_days(approval.timeout)}"
     message = Message("Unapproved", text, limit=approval.timeout.total_seconds())
     if approval.on_timeout is OnTimeout.ROLLBACK:
         return start_rollback(status, now, Outcome.ROLLED_BACK, message)

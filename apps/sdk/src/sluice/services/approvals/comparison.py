@@ -194,8 +194,8 @@ def describe_differences(request: ApprovalRequest, evaluation: Evaluation) -> st
     pairs = [one for one in compare_metrics(new, old) if one.sign and one.change is not None]
     found = [
         f"{word} on {', '.join(names)}"
-        for word, sign in (("lower", -1), ("higher", 1))
-        if (names := [one.name for one in pairs if one.gain and sign * (one.change or 0) > 0])
+        for word, sign in (("worse", -1), ("better", 1))
+        if (names := [one.name for one in pairs if sign * one.gain > 0])
     ]
     result = ", and ".join(found) or "about the same"
     if request.model.facts.get(HOLDOUT) != request.stable.facts.get(HOLDOUT):

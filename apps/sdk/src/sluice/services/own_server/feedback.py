@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from sluice_base.text import Option, Text
 from sluice_core.api.gate import Labels
-from sluice_core.api.scalars import LONGEST, format_duration
+from sluice_core.api.scalars import LONGEST, format_with_days
 from sluice_core.api.server import ServerGoal
 from sluice_core.errors import SpecError
 
@@ -78,14 +78,14 @@ def build_feedback_gate(given: Server, labels: Labels | None, *, has_labels: boo
     if not has_labels or (labels and labels.default is not None):
         raise _refuse("label_default" if has_labels else "no_labels")
     maturity = labels.maturity if labels else DEFAULT_MATURITY
-    kpi, scale = f"name: {EVENT}, maturity: {format_duration(maturity)}", _parse_scale(given)
+    kpi, scale = f"name: {EVENT}, maturity: {format_with_days(maturity)}", _parse_scale(given)
     inform(
         Text(
             "feedback: {}; it counts for {} after a user's first request ({--label-maturity})",
             "ratings from {} to {}".format(*scale)
             if scale
             else Text("clicks or revenue, summed per user (for ratings, pass {--rating-scale})"),
-            format_duration(maturity),
+            format_with_days(maturity),
         )
     )
     gate = QualityGate(

@@ -14,7 +14,7 @@ from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import parse_value
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import parse_documents
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.server import BASE_PATH, ServerGoal
 from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
@@ -158,7 +158,7 @@ def format_manifest(
         model="\n".join(f"    {line}" for line in _format_model(model)),
         first_step="mirror: {percent: 100}" if is_shadow else f"setWeight: {weight}",
         awaited=", ".join(one.name for one in gates),
-        max_duration=format_duration(gate.max_duration),
+        max_duration=format_with_days(gate.max_duration),
         later_steps="".join(map(_STEP.format, (10, 50) if is_shadow else (50,))),
         gates="\n".join(map(format_gate, gates)),
         service_gates=SERVICE_GATES + _SLOW_GATES,

@@ -10,7 +10,7 @@ from typing import Any, Self
 from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
 from sluice_core.api.governance import GovernancePolicy, KeyUse, StageRequirement, TrustedKey
-from sluice_core.api.scalars import format_duration
+from sluice_core.api.scalars import format_duration, format_with_days
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.governance.evidence import select_signers
@@ -194,8 +194,8 @@ def verify_statement(text: str, expected: Expectation) -> StageStatement:
     require_passed(found.claim, now, replaces=expected.replaces)
     if found.claim.soak < expected.min_soak:
         raise SigningError(
-            f"the model has served in {stage} for {format_duration(found.claim.soak)}, but"
-            f" {format_duration(expected.min_soak)} is required",
+            f"the model has served in {stage} for {format_with_days(found.claim.soak)}, but"
+            f" {format_with_days(expected.min_soak)} is required",
             hint="try again later. The statement is renewed at least hourly",
             code="SoakTooShort",
         )
