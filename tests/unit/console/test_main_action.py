@@ -165,7 +165,7 @@ def test_every_screen_reports_a_failed_undo(tmp_path, name):
         assert "no environment" in text
     assert "The undo to churn/1 failed" in listing
     assert "The rollback is complete" not in page["status"]
-    assert f"sluice rollout undo {NAME} --force" in page["status"]
+    assert page.main_actions == ["Repeat the undo"]
     assert f"sluice rollout undo {NAME} --force" in terminal
 
 
@@ -173,8 +173,13 @@ def test_every_screen_reports_a_failed_undo(tmp_path, name):
 def test_a_repeated_undo_is_not_reported_as_failed(tmp_path):
     with enter("failed-undo", tmp_path) as (laptop, console):
         laptop.wants("2").world.behaviours[uri("1")] = USUAL
-        laptop.ask(ActionVerb.UNDO, "2")
+        (link,) = find_links(console.get(ADDRESS).text, "/actions/repeat-undo")
+        confirmation = console.read(link)
+        assert "from churn/2 back to churn/1" in confirmation["effect"]
+        assert f"sluice rollout undo {NAME} --force" in confirmation["command"]
+        console.submit(confirmation, "confirm")
         assert laptop.run(0.5).status.on_trial
+        assert find_links(console.get(ADDRESS).text, "/actions/repeat-undo") == []
         assert "The undo" not in console.read(ADDRESS)["status"] + console.read("/")["content"]
         assert laptop.run(10).status.stable.uri == uri("1")
         assert "The undo" not in console.read(ADDRESS)["status"] + console.read("/")["content"]

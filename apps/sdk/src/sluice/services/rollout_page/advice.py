@@ -67,8 +67,8 @@ def choose_advice(
     if is_slow and usual == Advice():
         usual = Advice(text=f"{TOO_SLOW}.")
     usual = _require_approval(view, usual)
-    if undo := find_failed_undo(snapshot.body):
-        usual = Advice(text="Fix the cause, then repeat the undo:", words=undo.words)
+    if find_failed_undo(snapshot.body):
+        usual = Advice(text="Fix the cause, then repeat the undo.", offer="repeat-undo")
     return Advice(link="incident") if any(one.topic is Topic.DEGRADED for one in alerts) else usual
 
 

@@ -33,6 +33,7 @@ from sluice.services.rollouts.actions import (
     reject_repeated_undo,
     submit_action,
 )
+from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.log_only import EFFECTS
 from sluice.services.rollouts.status import open_rollouts
 
@@ -67,6 +68,7 @@ COMMANDS: Final = {
     "abort": Command(ActionVerb.ABORT, "Abort", ("abort",)),
     "retry": Command(ActionVerb.RETRY, "Retry", ("retry",)),
     "undo": Command(ActionVerb.UNDO, "Undo promotion", ("undo",)),
+    "repeat-undo": Command(ActionVerb.UNDO, "Repeat the undo", ("undo", "--force")),
 }
 """The actions, by their names in addresses."""
 _BYPASSES: Final = frozenset(
@@ -146,6 +148,8 @@ def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
     for key, command in COMMANDS.items():
         revision = choose_revision(status, spec, command.verb)
         is_possible = _check_holds(body, status, command.verb)
+        if key == "repeat-undo":
+            is_possible = find_failed_undo(body) is not None
         if is_possible is None:
             is_possible = _is_possible(target, spec, status, command.verb, revision)
         if revision and is_possible:
