@@ -279,3 +279,10 @@ def test_the_advice_of_a_backtest_is_shown_only_while_labels_are_needed(body):
 def test_missing_metrics_are_no_problem_while_the_candidate_starts(code, label):
     gate = {"name": "slo", "metric": "ErrorRate", "verdict": "Inconclusive", "error": "no series"}
     assert describe_gate(gate, {"phase": "Preparing", "code": code}).label == label
+
+
+@pytest.mark.parametrize(("code", "is_quiet"), [("NoPredictions", True), ("ColumnNotSent", False)])
+def test_a_column_without_predictions_yet_does_not_unfold_its_gate(code, is_quiet):
+    gate = {"name": "quality", "metric": "Accuracy", "verdict": "Inconclusive"}
+    line = describe_gate(gate | {"unjudgedColumns": [{"column": "region", "code": code}]})
+    assert line.is_quiet is is_quiet

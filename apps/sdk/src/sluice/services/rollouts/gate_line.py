@@ -56,7 +56,8 @@ def describe_gate(
     """
     line = _add_review(_describe_state(gate, status or {}, now, maturity), gate)
     is_result = line.tone == "good" and gate.get("role") == GateRole.OBJECTIVE
-    has_news = is_result or any(map(gate.get, ("warningCode", "unjudgedColumns", "review")))
+    has_gap = any(one.get("code") != "NoPredictions" for one in gate.get("unjudgedColumns", ()))
+    has_news = is_result or has_gap or any(map(gate.get, ("warningCode", "review")))
     line = replace(line, is_quiet=line.tone in {"good", "plain"} and not has_news)
     return replace(line, text=f"{line.text} (backtest)") if gate.get("fromBacktest") else line
 
