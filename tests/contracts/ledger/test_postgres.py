@@ -215,6 +215,44 @@ def test_one_read_only_error_replaces_all_pooled_connections(ledger):
     assert ledger.append_predictions([answered("r1")]) == 1
 
 
+@pytest.mark.parametrize("is_write", [True, False])
+def test_a_connection_that_the_server_has_closed_fails_no_call(ledger, database, is_write):
+    with ledger._engine.begin(), ledger._engine.begin():
+        pass
+    others = "FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+    assert raw(database, f"SELECT pg_terminate_backend(pid, 5000) {others}").count((True,)) >= 2
+    if is_write:
+        assert ledger.append_predictions([answered("r1")]) == 1
+    assert ledger.last_arrival() == is_write
+
+
+def test_a_failed_transaction_stores_nothing(ledger, database):
+    def fail():
+        with ledger._begin_write() as execute:
+            execute("UPDATE arrival SET last = 7", {})
+            execute("SELECT 1 / 0", {})
+
+    with pytest.raises(StoreError, match="division by zero"):
+        fail()
+    assert raw(database, "SELECT last FROM arrival") == [(0,)]
+
+
+@pytest.mark.parametrize("text", ["'); DELETE FROM arrival; --", "\\'", "%s %(day)s :day", "é\n"])
+def test_a_text_in_a_small_commit_is_stored_unchanged(ledger, database, text):
+    ledger.append_predictions([answered(text, STABLE, text)])
+    assert ledger.append_predictions([answered(text, STABLE, text)]) == 0
+    assert raw(database, "SELECT request_id, prediction FROM prediction") == [(text, text)]
+
+
+def test_a_class_is_named_again_after_it_has_expired(ledger, database, calendar):
+    for request in ("r1", "r2"):
+        ledger.append_predictions([answered(request)])
+    calendar.turn()
+    ledger.maintain_partitions(0)
+    ledger.append_predictions([answered("r3")])
+    assert raw(database, "SELECT day FROM class") == [(calendar.today,)]
+
+
 def test_gate_counts_outlive_their_source_rows(ledger, calendar):
     ledger.append_predictions([answered("r1", STABLE), answered("r1", CANDIDATE, "0")])
     calendar.turn()

@@ -4,7 +4,6 @@ Each file has up to 256 sorted arrays, so a lookup reads 1/256 of the index. A c
 a file to be read in vain.
 """
 
-import struct
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable
@@ -27,12 +26,11 @@ def hash_keys(keys: Iterable[str]) -> set[int]:
     return set(map(crc32, map(str.encode, keys)))
 
 
-def pack_keys(keys: Iterable[str]) -> list[tuple[int, bytes]]:
-    """Return the number and the array of each bucket that has any of the keys."""
-    hashes = sorted(hash_keys(keys))
+def pack_hashes(hashes: memoryview) -> list[tuple[int, bytes]]:
+    """Return the number and the array of each bucket, given ascending hashes of 32 bits."""
     edges = (bisect_left(hashes, bucket << _SHIFT) for bucket in range(BUCKETS + 1))
     return [
-        (bucket, struct.pack(f"{end - start}I", *hashes[start:end]))
+        (bucket, bytes(hashes[start:end]))
         for bucket, (start, end) in enumerate(pairwise(edges))
         if end > start
     ]

@@ -93,6 +93,8 @@ class SubjectIndex(ABC):
         self._secrets, self.resolver = secrets, resolver
         self.inputs = InputIndex(execute, self.DIALECT.fragments)
         self.run = self.inputs.run
+        self.may_hold_outcomes = True
+        """False if `held_outcome` was empty when the transaction began."""
         self._digests: dict[bytes, bytes] = {}
         self._erased: Mapping[str, Collection[int]] = {}
 

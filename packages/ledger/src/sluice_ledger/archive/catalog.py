@@ -11,7 +11,7 @@ from pydantic_core import to_json
 
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
-from sluice_ledger.archive_keys import BUCKETS, find_files, hash_keys, pack_keys
+from sluice_ledger.archive_keys import BUCKETS, find_files, hash_keys, pack_hashes
 from sluice_ledger.archive_status import IN_SCOPE
 from sluice_ledger.snapshot import Execute, Rows, Values
 
@@ -71,7 +71,7 @@ class Catalog:
 
     def register(self, name: str, table: pa.Table, size: int) -> None:
         """Index a file, and delete the bodies of its blocks in the same transaction."""
-        keys = pack_keys(parquet.list_keys(table))
+        keys = pack_hashes(parquet.hash_table(table)) if len(table) else []
         with self.begin_write() as execute:
             _delete_file(execute, name)
             self._run(execute, _FINISH, parquet.list_blocks(table))

@@ -56,7 +56,8 @@ class Intake:
             for one in batch.predictions:
                 own[one.deployment].add(one.request_id)
                 predicted[one.deployment].add(one.request_id)
-            released += outcomes.release_outcomes(index, batch.namespace, own)
+            if index.may_hold_outcomes:
+                released += outcomes.release_outcomes(index, batch.namespace, own)
         if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
             selections = [
                 outcomes.select_outcomes(index, one, predicted, self._is_sampled, self._now)

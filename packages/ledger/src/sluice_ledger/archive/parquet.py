@@ -1,14 +1,17 @@
 """The format of the archive's files."""
 
+from array import array
 from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from typing import Any, Final
+from zlib import crc32
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pydantic_core import from_json
 
+from sluice_ledger.archive_keys import hash_keys
 from sluice_ledger.errors import StoreError
 
 SCHEMA: Final = pa.schema(
@@ -97,10 +100,16 @@ def count_sampled(table: pa.Table) -> int:
     return int(pc.sum(table["sampled"], min_count=0).as_py())
 
 
-def list_keys(table: pa.Table) -> Iterable[str]:
-    """Return the request IDs and subjects by which a table must be found."""
+def hash_table(table: pa.Table) -> memoryview:
+    """Return the `hash_keys` of a table's request IDs and subjects, in ascending order."""
     subjects = (pc.unique(table[name]).drop_null().to_pylist() for name in SUBJECTS)
-    return chain(table["request_id"].to_pylist(), " ".join(chain(*subjects)).split())
+    requests = (one.to_pylist() for one in table["request_id"].cast(pa.binary()).chunks)
+    hashes = array("I", map(crc32, chain.from_iterable(requests)))
+    hashes.extend(hash_keys(" ".join(chain(*subjects)).split()))
+    unique = pc.unique(
+        pa.Array.from_buffers(pa.uint32(), len(hashes), [None, pa.py_buffer(hashes)])
+    )
+    return memoryview(unique.sort().buffers()[1]).cast("B").cast("I")[: len(unique)]
 
 
 def select_rows(table: pa.Table, column: str, values: Collection[str]) -> pa.Table:

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from pydantic import TypeAdapter
 from sqlalchemy import Connection
 
+from sluice_ledger.aggregate.commit_rows import LedgerPosition
 from sluice_ledger.postgres.engine import run_statement
 from sluice_ledger.records import Prediction
 from sluice_ledger.score import parse_score
@@ -28,16 +29,16 @@ class _Scores(NamedTuple):
     confidences: list[float | None]
 
 
-def count_classes(connection: Connection, predictions: Sequence[Prediction]) -> tuple[Rows, Rows]:
+def count_classes(
+    connection: Connection, predictions: Sequence[Prediction], now: LedgerPosition
+) -> tuple[Rows, Rows]:
     """Return the new rows of `class`, and the rows of `said` without their sequence number."""
     if not predictions:
         return (), ()
     equal = defaultdict[tuple[str, str, str], list[float | None]](list)
     for one in predictions:
         equal[one.deployment, one.revision, one.prediction].append(one.confidence)
-    known: dict[str, set[str]] = {deployment: set() for deployment, _, _ in equal}
-    for deployment, name in run_statement(connection, _CLASSES, {"deployments": list(known)}):
-        known[deployment].add(name)
+    known = _load_classes(connection, {(deployment, name) for deployment, _, name in equal}, now)
     named = []
     groups = defaultdict[tuple[str, str, str | None], _Scores](lambda: _Scores([], []))
     for (deployment, revision, name), confidences in equal.items():
@@ -53,6 +54,22 @@ def count_classes(connection: Connection, predictions: Sequence[Prediction]) -> 
         (*key, len(group.numbers), *map(_format_array, group)) for key, group in groups.items()
     ]
     return named, counts
+
+
+def _load_classes(
+    connection: Connection, wanted: set[tuple[str, str]], now: LedgerPosition
+) -> dict[str, set[str]]:
+    """Return the named classes by deployment. Those that were read in this tick still count."""
+    moment, stored = connection.info.get(_CLASSES, (None, set()))
+    if moment != (now.day, now.tick):
+        stored = set()
+    known: dict[str, set[str]] = {deployment: set() for deployment, _ in wanted}
+    if not wanted <= stored:
+        wanted = {*map(tuple, run_statement(connection, _CLASSES, {"deployments": list(known)}))}
+        connection.info[_CLASSES] = (now.day, now.tick), stored | wanted
+    for deployment, name in wanted:
+        known[deployment].add(name)
+    return known
 
 
 def _format_array(scores: Iterable[float | None]) -> str:

@@ -1,12 +1,12 @@
 """PostgreSQL connections and their per-transaction settings."""
 
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from contextlib import contextmanager
 from functools import lru_cache
-from itertools import chain
 from typing import Any
 
 import psycopg
+from psycopg.adapt import Transformer
 from psycopg.errors import DeadlockDetected, QueryCanceled, ReadOnlySqlTransaction
 from sqlalchemy import Connection, Engine, create_engine, event, text
 from sqlalchemy.dialects.postgresql.psycopg import dialect
@@ -66,11 +66,37 @@ def build_engine(url: str) -> Engine:
         if parsed.drivername != "postgresql+psycopg":
             raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl")
         options = {name: value for name, value in _CONNECT.items() if name not in parsed.query}
-        engine = create_engine(parsed, connect_args=options, pool_pre_ping=True, pool_timeout=20)
+        # `begin` starts each transaction itself.
+        engine = create_engine(
+            parsed, connect_args=options, isolation_level="AUTOCOMMIT", pool_timeout=20
+        )
     except (SQLAlchemyError, ValueError) as error:
         raise LedgerError(_WRONG_URL, code="InvalidLedgerUrl") from error
     event.listen(engine, "handle_error", _discard_read_only)
     return engine
+
+
+@contextmanager
+def begin(
+    engine: Engine, isolation: str, queries: Sequence[str] = ()
+) -> Generator[tuple[Connection, list[Rows]]]:
+    """Open a transaction, and yield it with the rows of its first queries, in one round trip.
+
+    That also tests a pooled connection. If the server has closed it, a new one is used.
+    """
+    script = (f"BEGIN ISOLATION LEVEL {isolation}", TRANSACTION_SETTINGS, *queries)
+    with engine.connect() as connection, connection.begin() as transaction:
+        try:
+            results = run_script(connection, script)
+        except psycopg.Error as error:
+            if is_read_only(error) or not connection.invalidated:
+                raise
+            transaction.rollback()
+        else:
+            yield connection, results
+            return
+    with engine.connect() as connection, connection.begin():
+        yield connection, run_script(connection, script)
 
 
 def _discard_read_only(context: ExceptionContext) -> None:
@@ -108,7 +134,7 @@ def run_statement(connection: Connection, statement: str, values: Mapping[str, A
     This calls the driver directly, because SQLAlchemy doubles the CPU time of a short statement.
     """
     with _open_driver(connection) as driver:
-        cursor = driver.execute(_compile(statement), values)
+        cursor = driver.execute(_compile(statement), values, binary=True)
     return cursor.fetchall() if cursor.rownumber is not None else ()
 
 
@@ -127,18 +153,22 @@ def run_script(connection: Connection, statements: Sequence[str]) -> list[Rows]:
 
 def bind_values(connection: Connection, statement: str, values: Mapping[str, Any]) -> str:
     """Return a statement for `run_script`, with its named values as quoted literals."""
-    with _open_driver(connection) as driver:
-        return psycopg.ClientCursor(driver).mogrify(_compile(statement), values)
+    quote = _build_quoter(connection)
+    return _compile(statement) % {name: quote(one) for name, one in values.items()}
 
 
 def format_insert(connection: Connection, table: str, rows: Rows) -> str:
     """Return a statement for `run_script` that appends rows."""
-    row = f"({', '.join(['%s'] * len(rows[0]))})"
-    with _open_driver(connection) as driver:
-        return psycopg.ClientCursor(driver).mogrify(
-            f"INSERT INTO {table} VALUES {', '.join([row] * len(rows))}",  # noqa: S608 - a constant
-            list(chain.from_iterable(rows)),
-        )
+    quote = _build_quoter(connection)
+    values = "),(".join([",".join(map(quote, row)) for row in rows])
+    return f"INSERT INTO {table} VALUES ({values})"  # noqa: S608 - the driver has quoted them
+
+
+def _build_quoter(connection: Connection) -> Callable[[Any], str]:
+    """Return the quoting of `ClientCursor.mogrify`, which also parses the statement each time."""
+    adapter = Transformer(connection.connection.driver_connection)
+    encoding = adapter.encoding
+    return lambda one: "NULL" if one is None else adapter.as_literal(one).decode(encoding)
 
 
 @contextmanager

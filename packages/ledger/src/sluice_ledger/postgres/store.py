@@ -30,10 +30,9 @@ from sluice_ledger.postgres.backfill import (
     backfill_labelled_answers,
 )
 from sluice_ledger.postgres.engine import (
-    TRANSACTION_SETTINGS,
+    begin,
     build_engine,
     is_read_only,
-    run_script,
     run_statement,
 )
 from sluice_ledger.postgres.erase import PostgresSubjects
@@ -47,15 +46,16 @@ from sluice_ledger.records import (
     Target,
 )
 from sluice_ledger.retention import Retention
+from sluice_ledger.snapshot import Rows
 from sluice_ledger.ticks import to_tick
 from sluice_ledger.validation import validate_records
 
 _LOCK_ARCHIVE = f"SELECT pg_try_advisory_xact_lock({0x534C5541})"
 _BEGIN_APPEND = (
-    TRANSACTION_SETTINGS,
     lookup.LOCK_WRITER,
     STATE,
-    "SELECT EXISTS (SELECT FROM erased)",
+    # A search for a row could first read millions of deleted ones. VACUUM truncates an empty table.
+    "SELECT EXISTS (SELECT FROM erased), pg_relation_size('held_outcome') > 0",
 )
 """Each statement has its own snapshot, so the last two see all commits before the lock."""
 
@@ -116,13 +116,13 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
     @override
     def append(self, batches: Sequence[RecordBatch]) -> tuple[BatchResult, ...]:
         """See `DatabaseLedger.append`."""
-        with self._transaction("write", script=()) as connection:
-            (position,), state, ((has_tombstones,),) = run_script(connection, _BEGIN_APPEND)
+        with self._begin("write", queries=_BEGIN_APPEND) as (connection, first):
+            (position,), state, (flags,) = first
             present = self._advance(connection, LedgerPosition(*position))
             index = RequestIndex(connection, state)
             resolver = self._build_resolver(connection, present, index)
             subjects = PostgresSubjects(connection, self._secrets, present.day, resolver)
-            subjects.has_tombstones = has_tombstones
+            subjects.has_tombstones, subjects.may_hold_outcomes = flags
             intake = Intake(subjects, self.read_archive_policy(), self._clock())
             resolved = resolver.resolve_batches(intake.select(batches))
             batches = [one.batch for one in resolved]
@@ -284,19 +284,17 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
 
     @override
     @contextlib.contextmanager
-    def _transaction(
-        self,
-        verb: str,
-        isolation: str = "READ COMMITTED",
-        *,
-        script: Sequence[str] = (TRANSACTION_SETTINGS,),
-    ) -> Generator[Connection]:
+    def _transaction(self, verb: str, isolation: str = "READ COMMITTED") -> Generator[Connection]:
+        with self._begin(verb, isolation) as (connection, _):
+            yield connection
+
+    @contextlib.contextmanager
+    def _begin(
+        self, verb: str, isolation: str = "READ COMMITTED", queries: Sequence[str] = ()
+    ) -> Generator[tuple[Connection, list[Rows]]]:
         try:
-            with self._engine.connect() as connection:
-                connection.execution_options(isolation_level=isolation)
-                with connection.begin():
-                    run_script(connection, script)
-                    yield connection
+            with begin(self._engine, isolation, queries) as begun:
+                yield begun
         except (SQLAlchemyError, psycopg.Error) as error:
             if is_read_only(error):
                 raise ReadOnlyError(

@@ -163,7 +163,7 @@ class PostgresWriter(CountWriter):
                 copy.set_types(_PREDICTION_TYPES)
                 for row in rows:
                     copy.write_row(row)
-        named, counts = count_classes(self.connection, [one for _, one in commit.predictions])
+        named, counts = count_classes(self.connection, [one for _, one in commit.predictions], now)
         self.insert("class", named)
         self.insert("said", [(now.last, *row) for row in counts])
         if commit.visits:

@@ -41,6 +41,8 @@ from sluice_ledger.server.monitoring_routes import Named, add_monitoring_routes
 from sluice_ledger.server.query_routes import add_query_routes
 from sluice_ledger.server.request_body import RECORD_TYPES, Batch, RecordType, parse_body
 
+_INLINE_BYTES = 128 << 10
+"""Columns of this size are parsed in the event loop, because a thread costs about as much."""
 logger = logging.getLogger(__name__)
 
 
@@ -99,9 +101,11 @@ def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) ->
 
     async def hand_in(request: Request, namespace: Namespace = "") -> JSONResponse:
         async with read_body(request, service) as body:
-            parsed = await asyncio.to_thread(
-                parse_body, record_type, request.headers.get("content-type", ""), body
-            )
+            media = request.headers.get("content-type", "")
+            if media == api_types.COLUMNS and len(body) <= _INLINE_BYTES:
+                parsed = parse_body(record_type, media, body)
+            else:
+                parsed = await asyncio.to_thread(parse_body, record_type, media, body)
             answered_only = request.query_params.get(api_types.ANSWERED_ONLY) == "true"
             batch = replace(parsed.batch, answered_only=answered_only, namespace=namespace)
             result = await asyncio.wrap_future(service.committer.submit(batch))
