@@ -148,8 +148,12 @@ def _read_cpu() -> Counter[str]:
     seconds: Any = Counter({"client": time.process_time() + sum(os.times()[2:4])})
     for child in psutil.Process().children(recursive=True):
         with suppress(psutil.NoSuchProcess):
-            name = "PostgreSQL" if child.name() == "postgres" else "service"
-            seconds[name] += sum(child.cpu_times()[:4])
+            total = sum(child.cpu_times()[:4])
+            if child.name() == "postgres":
+                seconds["PostgreSQL"] += total
+                continue
+            loop = sum(sum(one[1:]) for one in child.threads() if one.id == child.pid)
+            seconds.update({"service, HTTP and parsing": loop, "service, the rest": total - loop})
     return Counter(seconds)
 
 
@@ -177,11 +181,16 @@ def _measure_predictions(
     finish: Callable[[], object] = bool,
 ) -> Cost:
     def write(parts: list[list[dict[str, Any]]]) -> None:
-        before = _read_cpu()
+        before, creating = _read_cpu(), 0.0
         for rows in parts:
-            assert ledger.append_predictions([Prediction(**row) for row in rows]) == len(rows)
+            began = time.thread_time()
+            predictions = [Prediction(**row) for row in rows]
+            creating += time.thread_time() - began
+            assert ledger.append_predictions(predictions) == len(rows)
         written = _read_cpu()
         finish()
+        moved: Any = {"creating the objects": creating, "client": -creating}
+        cpu_by_process.update(moved)
         cpu_by_process.update(written - before)
         cpu_by_process["last files and VACUUM"] += (_read_cpu() - written).total()
 
