@@ -5,14 +5,13 @@ import os
 import sys
 import uuid
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, closing
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
 import pandas as pd
-import psutil
 from sklearn.ensemble import HistGradientBoostingClassifier
 from sluice_components.compile import compile_model
 from sluice_package.contract import Contract
@@ -109,29 +108,6 @@ class Rig(ExitStack):
         for name in ("input", "output", "rejected"):
             self.callback(broker.delete_topic, stream[name])
         return stream | {"idField": "id"}
-
-
-def wait_until_drained(home: Any, records: int) -> None:
-    """Wait until the process has delivered this many records, and recorded them if it can."""
-    eventually(lambda: home.read_metric("delivered_total") >= records, 3600, every=0.5)
-    if home.environment["SLUICE_LEDGER"]:
-        # The recorder's lag is at most one check old, so it must stay at zero for longer.
-        lags: list[float] = []
-
-        def has_stayed_at_zero() -> bool:
-            lags.append(home.read_metric("lag_records"))
-            return lags[-6:] == [0] * 6
-
-        eventually(has_stayed_at_zero, 3600, every=0.5)
-
-
-def measure_cpu(pid: int) -> float:
-    """Return the CPU seconds of a process and its children."""
-    total, process = 0.0, psutil.Process(pid)
-    for one in (process, *process.children(recursive=True)):
-        with suppress(psutil.NoSuchProcess):
-            total += sum(one.cpu_times()[:4])
-    return total
 
 
 def report(name: str, figures: Mapping[str, Any], claims: Mapping[str, bool]) -> int:
