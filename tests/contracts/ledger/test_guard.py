@@ -8,7 +8,7 @@ import httpx
 import pytest
 from sluice_ledger.errors import RefusedError
 from support.ledger.rows import truth
-from support.ledger.service import Address, service, token_of
+from support.ledger.service import Address, ServiceProcess, service, token_of
 from support.ledger.world import new_database
 from support.messages import assert_message, raises
 
@@ -107,3 +107,16 @@ def test_a_label_is_parsed_with_the_classes_that_the_model_server_declared(addre
     later = post(address, "/v1/labels", again).json()
     told = {"request_id": "read-0", "row": 0, "kept": "yes", "refused": "no"}
     assert (later["contradictions"], later["corrected"]) == ([told], 1)
+
+
+def test_a_request_that_offers_http_2_keeps_its_body(tmp_path):
+    """Java's client makes this offer by default."""
+    offer = {"connection": "Upgrade, HTTP2-Settings", "upgrade": "h2c", "http2-settings": ""}
+    process = ServiceProcess(database=new_database(), folder=tmp_path)
+    process.start()
+    try:
+        with process.address.http() as http:
+            body = {"records": [prediction("offer")]}
+            assert http.post("/v1/predictions", json=body, headers=offer).status_code == 200
+    finally:
+        process.kill()

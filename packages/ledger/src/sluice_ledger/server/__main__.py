@@ -55,6 +55,8 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
     config = uvicorn.Config(
         make_app(service),
+        # httptools does not limit headers, and drops the body of a request that offers HTTP/2.
+        http="h11",
         log_config=None,
         access_log=False,
         server_header=False,
