@@ -3,6 +3,8 @@
 Sluice's figures cover all processes of `sluice up`, with validation and recording. The peers do
 neither, and have no gateway. All get the same requests in alternating rounds. Also measures an idle
 installation. Writes build/bench/peers.json, and exits with 1 if a target is missed.
+
+With `--by-process`, it only prints each process's CPU as a multiple of the hand-written server's.
 """
 
 import argparse
@@ -13,9 +15,11 @@ import sqlite3
 import subprocess
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, chdir, closing
 from importlib.metadata import version
+from itertools import islice
 from pathlib import Path
 from statistics import geometric_mean, median
 from tempfile import TemporaryDirectory
@@ -37,6 +41,7 @@ REQUESTS = {1: 1000, 100: 250, 10_000: 6}
 GOALS = {"uvicorn": {1: 4.0, 100: 2.0, 10_000: 1.3}, "BentoML": {1: 0.6, 100: 0.7, 10_000: 1.0}}
 IDLE_GOALS = {1: (0.01, 260), 5: (0.025, 620)}
 """The share of a core and the MiB, by the number of deployments."""
+IDLE_SECONDS = 5
 BATCH_GOAL = 0.75
 PANDAS_SCRIPT = """
 import pickle, pandas
@@ -54,6 +59,7 @@ def main() -> int:
     parser.add_argument("--only", choices=parts, help="run one part")
     parser.add_argument("--rounds", type=int, default=3, help="each figure is their median")
     parser.add_argument("--quick", action="store_const", const=1, dest="rounds", help="one round")
+    parser.add_argument("--by-process", action="store_true", help="divide the CPU of requests")
     options, claims = parser.parse_args(), []
     for name in ("SLUICE_HOME", "MLFLOW_TRACKING_URI", "PYTHONDONTWRITEBYTECODE"):
         os.environ.pop(name, None)
@@ -67,6 +73,9 @@ def main() -> int:
             PYTHONPATH=str(HERE),
         )
         prepare_models(sluice.Client())
+        if options.by_process:
+            print_by_process(options.rounds)
+            return 0
         for name in [options.only] if options.only else parts:
             for claim, holds in parts[name](options.rounds):
                 print(f"{'holds' if holds else 'FAILS'}: {claim}", flush=True)
@@ -79,14 +88,7 @@ def main() -> int:
 def compare_requests(rounds: int) -> Iterator[Claim]:
     """Yield the ratio to each peer for each size, as the geometric mean over both models."""
     with ExitStack() as stack:
-        servers = {name: stack.enter_context(one) for name, one in _start_servers()}
-        for model in MODELS:
-            sluice.Client(home="requests").deploy(f"models:/{model}/1").wait()
-            for server in servers.values():
-                server.send(model, build_bodies(1, 50) + build_bodies(10_000, 1))
-        time.sleep(10)
-        for server in servers.values():
-            server.idle = server.measure_rate(5)
+        servers = _warm_up({name: stack.enter_context(one) for name, one in _start_servers()})
         for rows, count in REQUESTS.items():
             bodies = build_bodies(rows, count)
             costs = [[_run_round(servers, one, bodies) for _ in range(rounds)] for one in MODELS]
@@ -106,6 +108,33 @@ def compare_requests(rounds: int) -> Iterator[Claim]:
             "SELECT COUNT(*) FROM every_prediction WHERE NOT mirrored"
         ).fetchone()
     yield f"the ledger has {found:,} of {sent:,} predicted rows", found == sent
+
+
+def print_by_process(rounds: int) -> None:
+    """Print the medians over the rounds of both models."""
+    with ExitStack() as stack:
+        started = {name: stack.enter_context(one) for name, one in islice(_start_servers(), 2)}
+        ours, peer = _warm_up(started).values()
+        before = ours.read_cpu_by_part()
+        time.sleep(IDLE_SECONDS)
+        idle = ours.read_cpu_by_part() - before
+        for rows, count in REQUESTS.items():
+            bodies = build_bodies(rows, count)
+            ratios = [_divide_round(ours, peer, idle, one, bodies) for one in MODELS * rounds]
+            parts = (f"{part} {median(one[part] for one in ratios):.2f}" for part in ratios[0])
+            print(f"{rows:,}-row requests, times the CPU of uvicorn:", ", ".join(parts), flush=True)
+
+
+def _divide_round(
+    ours: ProcessTree, peer: ProcessTree, idle: Counter[str], model: str, bodies: list[bytes]
+) -> dict[str, float]:
+    """Return the CPU of each part as a multiple of the peer's, less its CPU in `IDLE_SECONDS`."""
+    unit = peer.send(model, bodies)[0] * len(bodies)
+    before, began = ours.read_cpu_by_part(), time.monotonic()
+    ours.send(model, bodies)
+    used, periods = ours.read_cpu_by_part() - before, (time.monotonic() - began) / IDLE_SECONDS
+    ratios = {part: (used[part] - idle[part] * periods) / unit for part in before}
+    return ratios | {"total": sum(ratios.values())}
 
 
 def measure_idle(rounds: int) -> Iterator[Claim]:
@@ -141,6 +170,17 @@ def compare_batch(rounds: int) -> Iterator[Claim]:
         f"`sluice predict` on a million Parquet rows: {ratio:.2f} times the CPU of a pandas script"
     )
     yield f"{words}, at most {BATCH_GOAL}", ratio <= BATCH_GOAL
+
+
+def _warm_up(servers: dict[str, ProcessTree]) -> dict[str, ProcessTree]:
+    for model in MODELS:
+        sluice.Client(home="requests").deploy(f"models:/{model}/1").wait()
+        for server in servers.values():
+            server.send(model, build_bodies(1, 50) + build_bodies(10_000, 1))
+    time.sleep(10)
+    for server in servers.values():
+        server.idle = server.measure_rate(IDLE_SECONDS)
+    return servers
 
 
 def _start_sluice(home: str) -> ProcessTree:

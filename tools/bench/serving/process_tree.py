@@ -3,6 +3,7 @@
 import json
 import socket
 import time
+from collections import Counter
 from contextlib import closing, suppress
 from http.client import HTTPConnection
 from pathlib import Path
@@ -76,9 +77,26 @@ class ProcessTree:
         used = self.read_cpu_seconds() - before - self.idle * (time.monotonic() - began)
         return used / len(bodies), json.loads(text)
 
+    def read_cpu_by_part(self) -> Counter[str]:
+        """Return the CPU seconds of the processes of `sluice up`, with servers in two parts."""
+        seconds: Any = Counter()
+        for one in self._list_processes():
+            used = _read_clock(one.pid)
+            if "sluice_serving.launcher" in one.cmdline():
+                loop = int(Path(f"/proc/{one.pid}/schedstat").read_text().split()[0]) / 1e9
+                seconds.update({"event loop": loop, "other threads": used - loop})
+            else:
+                seconds["Envoy" if "envoy" in one.name() else "controller"] += used
+        return Counter(seconds)
+
     def _list_processes(self) -> list[psutil.Process]:
         return [self._process, *self._process.children(recursive=True)]
 
     def read_cpu_seconds(self) -> float:
-        """Read each process's CPU clock, whose ID is what `clock_getcpuclockid` returns."""
-        return sum(time.clock_gettime((~one.pid << 3) | 2) for one in self._list_processes())
+        """Return the CPU time of all processes."""
+        return sum(_read_clock(one.pid) for one in self._list_processes())
+
+
+def _read_clock(pid: int) -> float:
+    """Read a process's CPU clock, whose ID is what `clock_getcpuclockid` returns."""
+    return time.clock_gettime((~pid << 3) | 2)
