@@ -347,7 +347,7 @@ telemetry:
   variables: {}
 # Log level of Seldon's agent.
 logLevel: info
-# PodDisruptionBudgets for the gateway and the model servers of the Server `sluice`.
+# PodDisruptionBudgets for the gateway, the Server `sluice` and the dedicated Servers.
 disruptionBudget:
   # Create a PodDisruptionBudget if there is more than one replica.
   enabled: true

@@ -110,6 +110,9 @@ def test_alertmanager_routes_by_owner_regardless_of_the_name(tmp_path: Path) -> 
 
     assert [find_receiver(one) for one in owners] == [f"owner-{one}" for one in owners]
     assert find_receiver("misspelt") == "default"
+    routes = yaml.safe_load(base64.b64decode(config))["route"]["routes"]
+    apart = {"matchers": ['alertname!="SluiceIncident"'], "group_by": routes[0]["group_by"]}
+    assert [one["routes"] for one in routes if "receiver" in one] == [[apart]] * len(owners)
 
 
 def test_an_existing_alertmanager_is_configured_by_address_or_url() -> None:

@@ -7,6 +7,7 @@ from dataclasses import replace
 import psycopg
 import pytest
 import yaml
+from sluice_kube.resources import DEPLOYMENT_LABEL
 from support.charts.helm import ChartValues, HelmError, named, rendered
 from support.house import ROOT
 from support.ledger.postgres_server import postgres
@@ -90,3 +91,9 @@ def test_two_mlflows_that_start_concurrently_create_the_tables_once(tmp_path):
         with psycopg.connect(url.replace("+psycopg", "")) as database:
             found = database.execute("SELECT artifact_location FROM experiments").fetchall()
     assert found == [("s3://mlflow/artifacts/0",)]
+
+
+def test_a_budget_selects_only_the_dedicated_servers_of_seldon():
+    budget = named(rendered(VALUES), "PodDisruptionBudget", "sluice-seldon-dedicated")["spec"]
+    keys = [one["key"] for one in budget["selector"]["matchExpressions"]]
+    assert (keys, budget["maxUnavailable"]) == (["seldon-server-name", DEPLOYMENT_LABEL], 1)

@@ -169,7 +169,7 @@ def test_replicated_workloads_are_not_drained_all_at_once(values: ChartValues) -
     budgets = [
         (one["spec"]["selector"]["matchLabels"].items(), one["spec"]["maxUnavailable"])
         for one in objects
-        if one["kind"] == "PodDisruptionBudget"
+        if one["kind"] == "PodDisruptionBudget" and "matchLabels" in one["spec"]["selector"]
     ]
     many = [one for one in objects if one.get("spec", {}).get("replicas", 1) > 1]
     for one in many:

@@ -2,6 +2,11 @@
 
 import itertools
 import json
+import os
+import re
+import signal
+import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
@@ -238,3 +243,27 @@ def test_a_server_configured_with_parallel_workers_still_serves(tmp_path, packag
         server.download(package, MODEL)
         server.load(MODEL)
         assert server.infer(MODEL, one_loan()).is_success
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports when data arrived")
+def test_a_wait_in_the_socket_counts_only_for_a_model_that_is_alone(tmp_path, package):
+    def measure_latency(name):
+        with ThreadPoolExecutor() as pool:
+            os.kill(pid, signal.SIGSTOP)
+            url = f"http://127.0.0.1:{server.http}/v2/models/{name}/infer"
+            answer = pool.submit(httpx.post, url, json=one_loan())
+            time.sleep(1.5)
+            os.kill(pid, signal.SIGCONT)
+        assert answer.result().is_success
+        metrics = httpx.get(f"http://127.0.0.1:{server.metrics}/metrics").text
+        return float(re.search(rf"sluice_request_seconds_sum.*{name[:-2]}.* (\S+)", metrics)[1])
+
+    with seldon_server(tmp_path) as server:
+        # `server.process` only waits for the server, which another process has forked
+        pid = int(re.search(r"Started server process \[(\d+)\]", server.log)[1])
+        for name in (MODEL, "loans-00000001_1"):
+            server.download(package, name)
+            server.load(name)
+        shared = measure_latency("loans-00000001_1")
+        server.unload("loans-00000001_1")
+        assert measure_latency(MODEL) > 0.5 > shared

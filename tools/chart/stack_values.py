@@ -223,7 +223,7 @@ class SeldonValues(Chart):
     log_level: Literal["debug", "info", "warn", "error"] = "info"
     """Log level of Seldon's agent."""
     disruption_budget: Disruption = Disruption()
-    """PodDisruptionBudgets for the gateway and the model servers of the Server `sluice`."""
+    """PodDisruptionBudgets for the gateway, the Server `sluice` and the dedicated Servers."""
     network_policy: SeldonNetwork = SeldonNetwork()
     """Makes the gateway the only route to the models."""
     pod_monitor: PodMonitor = PodMonitor()

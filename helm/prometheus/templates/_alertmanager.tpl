@@ -10,10 +10,11 @@
 {{- fail "prometheus: alertmanager.defaultReceiver must be set, or alerts without a known owner would be lost; see docs/operations/alerts.md" }}
 {{- end }}
 {{- $routes := $config.route.routes }}
+{{- $apart := dict "matchers" (list `alertname!="SluiceIncident"`) "group_by" (last $routes).group_by }}
 {{- $receivers := list (merge (dict "name" "default") .defaultReceiver) }}
 {{- range $owner, $receiver := .owners }}
 {{- $name := printf "owner-%s" $owner }}
-{{- $routes = append $routes (dict "receiver" $name "matchers" (list (printf "owner=%q" $owner))) }}
+{{- $routes = append $routes (dict "receiver" $name "matchers" (list (printf "owner=%q" $owner)) "routes" (list $apart)) }}
 {{- $receivers = append $receivers (merge (dict "name" $name) $receiver) }}
 {{- end }}
 {{- $route := dict "routes" $routes "group_wait" .groupWait "group_interval" .groupInterval }}

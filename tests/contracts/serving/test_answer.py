@@ -201,8 +201,6 @@ def test_a_model_that_raises_fails_its_request_only(server_of, failing_package):
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux reports when data arrived")
 def test_latency_includes_the_wait_in_a_socket_but_not_a_slow_upload(shared_server):
-    if shared_server.host != "asgi":
-        pytest.skip("in MLServer, a request can also wait for another model")
     names = ("sluice_request_seconds_sum", "sluice_busy_seconds_total")
     before, body = list(map(shared_server.metric, names)), json.dumps(one_loan()).encode()
     # `shared_server.process` only waits for the server, which another process has forked

@@ -241,3 +241,10 @@ def test_a_table_that_is_logged_again_reports_its_duplicates(site, client, tmp_p
     with caplog.at_level("INFO", "sluice"):
         client.import_logs("fraud", path, version=2)
     assert "skipped 1 duplicate row" in caplog.text
+
+
+@pytest.mark.parametrize(("spec", "is_split"), [(SPLIT, True), ({}, False)])
+def test_a_split_reports_that_callers_are_checked_only_if_they_are_logged(site, spec, is_split):
+    site.apply(**spec)
+    (limits,) = (one for one in site.run()["conditions"] if one["type"] == "ChecksLimited")
+    assert ("`context`" in limits["message"]) is is_split

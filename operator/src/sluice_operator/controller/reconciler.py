@@ -287,7 +287,7 @@ class Reconciler:
         lagging, stream = deps.streams.describe(body) if deps.streams else ((), None)
         reports = deps.monitors.build_conditions(key) + lagging + governed.conditions
         reports += deps.recording.observe(key, spec.recording, find_maturity(spec))
-        reports += describe_limits(spec.model.server)
+        reports += describe_limits(spec)
         reports += describe_exposure(spec, state.status)
         state.external = ExternalStatus(
             conditions=conditions + reports,

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from functools import partial
 
 from sluice_core.api.server import Server
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.message import get_code
 from sluice_core.phase import Phase
 from sluice_core.types import ServingStatus
@@ -17,12 +17,14 @@ CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
 MODEL_UNCHANGED = "ModelUnchanged"
 
 
-def describe_limits(server: Server | None) -> tuple[Condition, ...]:
+def describe_limits(spec: Spec) -> tuple[Condition, ...]:
     """Return the condition for a server, and none for a package."""
-    if server is None:
+    if (server := spec.model.server) is None:
         return ()
     reason = "Image" if server.image else "Url" if server.url else "LogOnly"
     message = "; ".join(_list_unchecked(server))
+    if reason == "LogOnly" and spec.strategy.type is StrategyType.CANARY:
+        message += "; whether both versions get the same callers, unless you log them as `context`"
     return (Condition(type=CHECKS_LIMITED, status=True, reason=reason, message=message),)
 
 

@@ -26,14 +26,10 @@ TIMEOUT_SECONDS = 5.0
 API = "/api/2.0/mlflow"
 DIGEST_TAG = "sluice.digest"
 PERMANENT_ERRORS = frozenset(
-    {
-        httpx.codes.BAD_REQUEST,
-        httpx.codes.UNAUTHORIZED,
-        httpx.codes.FORBIDDEN,
-        httpx.codes.NOT_FOUND,
-    }
+    {httpx.codes.BAD_REQUEST, httpx.codes.FORBIDDEN, httpx.codes.NOT_FOUND}
 )
 """Status codes for which a retry does not help."""
+_ALLOW_HOST = "; add this host and port to `mlflow server --allowed-hosts`"
 _ALIAS = "registered-models/alias"
 _LOGGED_MODELS = "logged-models/search"
 _LOGGED_NAME = re.compile(r"[^:.%\"']+")
@@ -179,14 +175,12 @@ class MlflowRegistry:
             ) from cause
         if path == _LOGGED_MODELS and answer.status_code == httpx.codes.NOT_FOUND:
             return {}  # MLflow 2 has no logged models
+        self._require_login(answer)
         try:
             said = answer.json()
-        except ValueError as cause:  # a proxy, or MLflow's own login
-            text = f"{answer.status_code} {answer.text[:120]!r}"
-            if answer.status_code in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
-                raise LoginRefusedError(f"{self._shown} rejected the request: {text}") from cause
+        except ValueError as cause:
             raise RegistryError(
-                f"{self._shown} did not return JSON: {text}", code="InvalidJson"
+                f"{self._shown} did not return JSON: {_quote(answer)}", code="InvalidJson"
             ) from cause
         if answer.status_code == httpx.codes.OK:
             return said
@@ -198,6 +192,13 @@ class MlflowRegistry:
         error = NotRegisteredError if code in NOT_FOUND_CODES else RegistryRefusedError
         raise error(f"{self._shown} rejected the request: {why}")
 
+    def _require_login(self, answer: httpx.Response) -> None:
+        """Raise if a proxy or MLflow's middleware refuses the caller, whatever the model is."""
+        is_denied = answer.status_code == httpx.codes.FORBIDDEN and "error_code" not in answer.text
+        if is_denied or answer.status_code == httpx.codes.UNAUTHORIZED:
+            remedy = _ALLOW_HOST if "Invalid Host header" in answer.text else ""
+            raise LoginRefusedError(f"{self._shown} rejected the request: {_quote(answer)}{remedy}")
+
     @contextmanager
     def _expect(self, field: str) -> Iterator[None]:
         try:
@@ -208,3 +209,7 @@ class MlflowRegistry:
                 " points to an MLflow server",
                 code="UnexpectedResponse",
             ) from error
+
+
+def _quote(answer: httpx.Response) -> str:
+    return f"{answer.status_code} {answer.text[:120]!r}"

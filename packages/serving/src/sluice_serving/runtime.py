@@ -21,7 +21,7 @@ from mlserver.types import (
 from mlserver.utils import get_model_uri
 
 from sluice_serving.adapter.messages import to_request
-from sluice_serving.adapter.patches import patch_mlserver
+from sluice_serving.adapter.patches import LOADED, patch_mlserver
 from sluice_serving.errors import HttpError, SettingsError
 from sluice_serving.served_model import ServedModel
 from sluice_serving.settings import check_mlserver_settings
@@ -64,6 +64,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
                 self.served.refuse(error)
         except HttpError as error:
             raise MLServerError(str(error), error.status) from error.__cause__
+        LOADED.add(self.served)
         self.inputs = [MetadataTensor(**one) for one in self.served.inputs]
         self.outputs = [MetadataTensor(**one) for one in self.served.outputs]
         return self.ready
@@ -95,6 +96,7 @@ class SluiceModel(MLModel):  # type: ignore[misc]  # MLServer ships no types
 
     async def unload(self) -> bool:
         """Stop the model's threads and flush recorded predictions to the spool."""
+        LOADED.discard(self.served)
         await self.served.unload()
         return True
 

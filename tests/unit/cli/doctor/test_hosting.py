@@ -107,3 +107,10 @@ def test_one_replica_behind_a_replicated_gateway_is_a_warning(spec, gateways, fi
     workloads = {f"{APPS}/deployments": {"items": [build_gateway(replicas=gateways)]}}
     found = find(deployment(**spec) | workloads | {PROVIDER: {"spec": {}}})
     assert all(field in one.message for field, one in zip(fields, found, strict=True))
+
+
+def test_a_sidecar_beside_seldon_is_a_warning():
+    pods = gateway_pod(SIDECAR)
+    pods[f"{NAMESPACED}/pods"]["items"][0]["metadata"]["labels"] = {"seldon-server-name": "sluice"}
+    (found,) = find(pods)
+    assert "Kubernetes backend" in found.message

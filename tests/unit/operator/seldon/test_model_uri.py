@@ -121,3 +121,17 @@ def test_registry_errors_do_not_show_the_password(status):
     with pytest.raises(SluiceError) as error:
         storage.resolve(Revision(name="churn-1", uri="models:/churn/1"))
     assert_message(error.value, "MLflow", "http://***@mlflow:5000")
+
+
+@pytest.mark.parametrize(
+    ("response", "cause"),
+    [
+        (httpx.Response(401, json={"detail": "token expired"}), "token expired"),
+        (httpx.Response(403, json={"message": "token expired"}), "token expired"),
+        (httpx.Response(403, text="Invalid Host header - possible DNS"), "--allowed-hosts"),
+    ],
+)
+def test_a_refused_caller_is_no_fault_of_the_model(response, cause):
+    resolver = ModelUriResolver(URL, transport=httpx.MockTransport(lambda _: response))
+    with pytest.raises(StorageUnknownError, match=cause):
+        resolver.resolve(named("models:/churn/1"))

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from itertools import chain
 
 from sluice_base.masking import hide_passwords
 from sluice_base.times import parse_timestamp
@@ -94,13 +95,23 @@ def find_identities(workloads: Mapping[str, Object], read_cause: ReadCause) -> d
 def describe_shortage(workload: Object, pods: Sequence[Object]) -> str:
     """Return what keeps Pods of a Deployment from starting, with the next step, or ""."""
     own = [one for one in pods if _is_current(one, workload)]
-    problem = next(find_pod_problems(workload, own), "").rstrip(". ")
+    problems = chain(_find_failed_downloads(own), find_pod_problems(workload, own))
+    problem = next(problems, "").rstrip(". ")
     if refusal := find_quota_refusal(problem):
         return (
             f"the Deployment {name_of(workload)} cannot create a Pod: {refusal}; raise that"
             " ResourceQuota, or free up resources in the namespace"
         )
     return problem and f"{problem}; {_format_advice(workload)}"
+
+
+def _find_failed_downloads(pods: Sequence[Object]) -> Iterator[str]:
+    """Yield the causes that Kubernetes would report only as `CrashLoopBackOff`."""
+    for pod in pods:
+        for one in list_containers(pod):
+            ended = one.get("lastState", {}).get("terminated", {})
+            if one["name"] == DOWNLOAD and ended.get("exitCode") and "waiting" in one["state"]:
+                yield _describe_exit(pod, DOWNLOAD, ended)
 
 
 def _describe_wait(workload: Object, pods: Sequence[Object], read_cause: ReadCause) -> str:

@@ -129,7 +129,8 @@ class Renderer:
             return
         name, labels = name_server(revision.name), {**SERVER_LABEL, REVISION_LABEL: revision.name}
         build = partial(DesiredObject, name=name, labels=labels, epoch=self.routing.epoch)
-        ports = [{"name": "http", "port": SERVER_PORT, "targetPort": "http"}]
+        # The gateway keeps the caller's Host header, by which an Istio sidecar would route HTTP.
+        ports = [{"name": "http", "port": SERVER_PORT, "targetPort": "http", "appProtocol": "tcp"}]
         yield build(kind=SERVICE, spec={"selector": labels, "ports": ports})
         yield self._render_workload(revision, labels)
         budget = {"maxUnavailable": 1, "unhealthyPodEvictionPolicy": "AlwaysAllow"}

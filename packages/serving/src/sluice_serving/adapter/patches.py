@@ -14,6 +14,7 @@ looked up on every request. Without the patches, MLServer:
 - Validates each tensor and response, which takes longer than running a compiled model.
 - Cancels a gRPC request when the client disconnects, which would count as a model failure.
 - Keeps the last value of repeated gRPC metadata, but the gateway routes by the first user.
+- Does not know how long a request has waited in its socket.
 - Reports itself as live regardless of the state of its models.
 """
 
@@ -42,6 +43,7 @@ from sluice_serving.adapter.infer_route import answer_request, find_model, find_
 from sluice_serving.adapter.shortcut import Shortcut
 from sluice_serving.adapter.tracing import patch_tracing
 from sluice_serving.admission import ARRIVED_AT
+from sluice_serving.asgi.protocol import note_arrival
 from sluice_serving.binary_tensors import InvalidBytesError, count_values, unpack_tensor
 from sluice_serving.errors import RejectedRequestError, RequestProblem, format_problems
 from sluice_serving.http_parser import HttpProtocol
@@ -57,6 +59,8 @@ from sluice_serving.text import encode_header, format_value
 from sluice_serving.trace import TraceLog
 
 _PATCHED = "corrected_by_sluice"
+LOADED = set[ServedModel]()
+"""The models that share this process."""
 
 
 def patch_mlserver() -> None:
@@ -77,7 +81,7 @@ def patch_mlserver() -> None:
     _patch_headers()
     _patch_inference()
     _patch_http()
-    HttpToolsProtocol.data_received = HttpProtocol.data_received  # type: ignore[method-assign, assignment]
+    HttpToolsProtocol.data_received = _receive_data  # type: ignore[method-assign, assignment]
     _patch_route()
     patch_tracing()
     _patch_grpc_cancellation()
@@ -85,6 +89,12 @@ def patch_mlserver() -> None:
     tune_interpreter()
     grpc_logger.addFilter(_GrpcLogFilter())
     setattr(FastAPI, _PATCHED, True)
+
+
+def _receive_data(protocol: Any, data: bytes) -> None:
+    HttpProtocol.data_received(protocol, data)
+    if len(LOADED) == 1:  # otherwise, a request may have waited for another model
+        note_arrival(protocol)
 
 
 async def _is_live(data_plane: Any) -> bool:

@@ -31,7 +31,6 @@ class JoiningProtocol(HttpProtocol):
     @override
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(cast("asyncio.Transport", _JoiningTransport(transport, self.loop)))
-        self._socket = transport.get_extra_info("socket")
         self.app_state = {TRANSPORT: self.transport}
 
 
@@ -40,17 +39,23 @@ class TimingProtocol(JoiningProtocol):
 
     @override
     def data_received(self, data: bytes) -> None:
-        """Note the time, because a request waits in its socket while the event loop predicts."""
         super().data_received(data)
-        if self.scope:
-            cast("Any", self.scope)[RECEIVED_AT] = time.perf_counter() - self._measure_wait()
+        note_arrival(self)
 
-    def _measure_wait(self) -> float:
-        if sys.platform == "linux" and self._socket:
-            with suppress(OSError, struct.error):
-                info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA.size)
-                return max(int(_LAST_DATA.unpack(info)[0]) / 1000 - _KERNEL_TICK, 0.0)
-        return 0.0
+
+def note_arrival(protocol: Any) -> None:
+    """Note the time, because a request waits in its socket while the event loop predicts."""
+    if protocol.scope:
+        waited = _measure_wait(protocol.transport.get_extra_info("socket"))
+        protocol.scope[RECEIVED_AT] = time.perf_counter() - waited
+
+
+def _measure_wait(connection: socket.socket | None) -> float:
+    if sys.platform == "linux" and connection:
+        with suppress(OSError, struct.error):
+            info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA.size)
+            return max(int(_LAST_DATA.unpack(info)[0]) / 1000 - _KERNEL_TICK, 0.0)
+    return 0.0
 
 
 class _JoiningTransport:
@@ -59,7 +64,7 @@ class _JoiningTransport:
     def __init__(self, transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
         self._transport, self._loop = transport, loop
         self._held = b""
-        self.is_closing = transport.is_closing
+        self.is_closing, self.get_extra_info = transport.is_closing, transport.get_extra_info
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)

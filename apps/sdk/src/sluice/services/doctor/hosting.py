@@ -7,7 +7,7 @@ from typing import Final
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of, namespace_of
 
 from sluice.services.doctor.group import Group
-from sluice.services.doctor.installation import Installation, Listed, list_containers
+from sluice.services.doctor.installation import SERVER_NAME, Installation, Listed, list_containers
 from sluice.services.doctor.reader import Plain, Unknown
 from sluice.services.doctor.result import CheckResult, ResultFactory
 from sluice.services.installation.replicas import (
@@ -68,6 +68,13 @@ def _check_mesh(installation: Installation, pods: Sequence[Plain]) -> Iterator[C
     meshed = [one for one in pods if "sidecar.istio.io/status" in _get(one, "annotations")]
     if not meshed:
         return
+    if any(SERVER_NAME in _get(one, "labels") for one in meshed):
+        yield RESULT.warning(
+            f"pod {name_of(meshed[0])}",
+            "has an Istio sidecar, which cannot route the gateway's requests to Seldon Core 2; use"
+            " the Kubernetes backend, or turn off sidecar injection for this namespace",
+            installation.upgrade("--set", "global.backend=Kubernetes"),
+        )
     own, root = (
         _or_nothing(installation.listed("security.istio.io/v1beta1", "peerauthentications", "", at))
         for at in (installation.namespace, _MESH_NAMESPACE)
