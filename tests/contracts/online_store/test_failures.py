@@ -15,6 +15,7 @@ from sluice_features.online import (
     open_store,
     write_values,
 )
+from support.eventually import eventually
 from support.features.valkey_server import PASSWORD, run_valkey
 from support.gateway.front_site import build_certificate
 from support.serving.process import free_ports
@@ -172,3 +173,13 @@ def test_tls_verifies_the_server(tmp_path):
         with open_store(f"{url}?ssl_ca_certs={certificate}", timeout=30) as store:
             write_values(store, NOTES, ADA)
             assert store.read(NOTES, ADA, 0).found == [True]
+
+
+@pytest.mark.integration
+def test_the_first_fill_of_a_server_in_cluster_mode_names_the_remedy(tmp_path):
+    flags = ("--cluster-enabled", "yes", "--cluster-port", str(free_ports(1)[0]))
+    with run_valkey(tmp_path, *flags) as server, open_store(server.url) as store:
+        server.call("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
+        eventually(lambda: "cluster_state:ok" in str(server.call("CLUSTER", "INFO")), within=30)
+        with pytest.raises(StoreError, match="not in cluster mode"):
+            write_values(store, NOTES, ADA)
