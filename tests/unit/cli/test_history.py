@@ -147,6 +147,16 @@ def test_a_rollback_is_explained_with_what_would_have_prevented_it(tmp_path, bad
     assert_message("\n".join(back["otherwise"]), "errors")
 
 
+def test_by_default_only_the_rollback_has_evidence_and_only_of_its_cause(tmp_path, bad):
+    brief, complete = (sluice(tmp_path, bad, "explain", *more).stdout for more in ((), ["-v"]))
+    titles = [re.findall(r"^decision .*", text, re.MULTILINE) for text in (brief, complete)]
+    assert titles[0] == titles[1]
+    assert re.findall(r"^  gate (\S+):", brief, re.MULTILINE) == ["errors"]
+    assert re.findall(r"^  rule '(.*?)'", brief, re.MULTILINE) == ["roll back on harm"]
+    assert ("what if" in brief, "--verbose" in brief) == (True, True)
+    assert complete.count("  gate errors:") > 1
+
+
 def test_one_count_less_than_reported_changes_nothing(tmp_path, bad):
     """The reported change is minimal: the decision is recomputed with one count less."""
     past = load_attempt(where(tmp_path, bad), "", 0)

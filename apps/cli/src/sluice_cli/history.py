@@ -12,6 +12,7 @@ from sluice.services.history.explain import (
     format_decision,
     format_outcome,
     select_decisions,
+    summarize_decisions,
 )
 from sluice.services.history.source import ReplayedAttempt, load_attempt
 from sluice.services.installation.target import Target
@@ -20,6 +21,7 @@ from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 ALL_EQUAL = "all match the record"
+_MORE = "To see every gate, add --at NUMBER for one decision, or --verbose for all of them."
 
 
 def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -> None:
@@ -44,6 +46,7 @@ def explain_attempt(
     at: str,
     html: Path | None,
     output: Output,
+    verbose: bool,
 ) -> None:
     """Explain each decision and what would have changed it."""
     record = load_attempt(file or target, name, attempt)
@@ -55,18 +58,24 @@ def explain_attempt(
     if output is Output.JSON:
         print_json(decisions_to_dict(record, decisions))
     else:
-        print_decisions(record, decisions, console)
+        print_decisions(record, decisions, console, is_brief=not (verbose or at))
     if html is not None:
         err_console.print(f"wrote {html}", markup=False, soft_wrap=True)
 
 
 def print_decisions(
-    record: ReplayedAttempt, decisions: Sequence[NumberedDecision], console: Console
+    record: ReplayedAttempt,
+    decisions: Sequence[NumberedDecision],
+    console: Console,
+    *,
+    is_brief: bool = False,
 ) -> None:
     """Print the decisions as text."""
     console.print(f"[bold]{escape(format_outcome(record))}[/]\n", soft_wrap=True)
     for note in record.notes:
         console.print(f"[yellow]{escape(note)}[/]", soft_wrap=True)
-    for one in decisions:
-        title, text = format_decision(record, one)
+    complete = (format_decision(record, one) for one in decisions)
+    for title, text in summarize_decisions(record, decisions) if is_brief else complete:
         console.print(f"[bold]{title}[/]\n{escape(text)}\n", soft_wrap=True)
+    if is_brief:
+        console.print(_MORE, soft_wrap=True)

@@ -201,7 +201,7 @@ def build_history(body: Mapping[str, Any]) -> tuple[Attempt, ...]:
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)
 class Explanation:
-    """Why an attempt went as it did. `str()` returns the text of `sluice rollout explain`.
+    """Why an attempt went as it did. `str()` returns the text of `sluice rollout explain -v`.
 
     Attributes:
         name: The name of the deployment.

@@ -131,11 +131,14 @@ def explain(
     html: Annotated[Path | None, typer.Option(help="write an HTML report to this file")] = None,
     file: FileOption = None,
     output: OutputOption = Output.TEXT,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="show every gate of every decision")
+    ] = False,
 ) -> None:
     """Explain each decision of an attempt, and what would have changed it."""
     from sluice_cli.history import explain_attempt
 
-    explain_attempt(target, name, attempt, file, at=at, html=html, output=output)
+    explain_attempt(target, name, attempt, file, at=at, html=html, output=output, verbose=verbose)
 
 
 def _request_action(

@@ -1,11 +1,12 @@
 """Explains the decisions of one attempt, as text and as JSON."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
 from typing import Any
 
 from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.metric import GateRole
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
 from sluice_core.message import get_code
@@ -217,10 +218,54 @@ def format_outcome(record: ReplayedAttempt) -> str:
 
 def format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> tuple[str, str]:
     """Return the title and the text of a decision."""
+    return _format_title(record, decision), "\n".join(_list_lines(record, decision))
+
+
+def summarize_decisions(
+    record: ReplayedAttempt, decisions: Sequence[NumberedDecision]
+) -> Iterator[tuple[str, str]]:
+    """Yield the title and the events of each decision, with the evidence for only the main one.
+
+    That is the decision to roll back, or else the last one for which a gate was evaluated.
+    """
+    judged = [one for one in decisions if any(list_questions(one.replayed))]
+    retreats = [one for one in decisions if _starts_rollback(one.replayed)]
+    main = next(iter(retreats or judged[-1:]), None)
+    for one in decisions:
+        lines = (
+            _list_lines(record, one, _select_main_gates(one.replayed))
+            if one is main
+            else (*_list_events(one.replayed), *_list_difference(record, one))
+        )
+        yield _format_title(record, one), "\n".join(lines)
+
+
+def _starts_rollback(replayed: ReplayedDecision) -> bool:
+    return any(one.reason == "RollingBack" for one in replayed.decision.events)
+
+
+def _select_main_gates(replayed: ReplayedDecision) -> set[str]:
+    """Return the gates that have found something, or else the objectives, or else all."""
+    states = replayed.decision.status.gates
+    gates = [gate for _, gate, _, _ in list_questions(replayed)]
+    findings = [
+        gate
+        for gate in gates
+        if gate.role != GateRole.OBSERVE
+        and (
+            states[gate.name].deciding.evidence.verdict is Verdict.HARM
+            or states[gate.name].error
+            or get_concern(gate, states[gate.name].deciding)
+        )
+    ]
+    objectives = [gate for gate in gates if gate.role == GateRole.OBJECTIVE]
+    return {gate.name for gate in findings or objectives or gates}
+
+
+def _format_title(record: ReplayedAttempt, decision: NumberedDecision) -> str:
     now = decision.replayed.seen.now
     after = (now - record.replay[0].seen.now).total_seconds()
-    title = f"decision {decision.number}, {now:%Y-%m-%d %H:%M:%S} (+{after:.0f} s)"
-    return title, "\n".join(_list_lines(record, decision))
+    return f"decision {decision.number}, {now:%Y-%m-%d %H:%M:%S} (+{after:.0f} s)"
 
 
 def _show(replayed: ReplayedDecision, word: str) -> str:
@@ -233,15 +278,23 @@ def _describe_rule(replayed: ReplayedDecision) -> Iterator[str]:
     yield f"  rule '{rule.title}': {rule.sentence}"
 
 
-def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
-    replayed = decision.replayed
+def _list_events(replayed: ReplayedDecision) -> Iterator[str]:
     status = replayed.decision.status
     for event in replayed.decision.events:
         yield f"  {_show(replayed, event.reason)}: {event.message}"
     if not replayed.decision.events:
         yield f"  {_show(replayed, status.shown_phase)}: {status.message}"
-    yield from () if status.is_external else _describe_rule(replayed)
+
+
+def _list_lines(
+    record: ReplayedAttempt, decision: NumberedDecision, gates: Collection[str] | None = None
+) -> Iterator[str]:
+    replayed = decision.replayed
+    yield from _list_events(replayed)
+    yield from () if replayed.decision.status.is_external else _describe_rule(replayed)
     for _, gate, question, window in list_questions(replayed):
+        if gates is not None and gate.name not in gates:
+            continue
         state = with_baseline(gate.name, replayed.decision.status.gates[gate.name])
         yield f"  gate {gate.name}: {format_question(gate, question)}"
         if source := record.sources.get(gate.name):
@@ -257,6 +310,10 @@ def _list_lines(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator
     changes = list(find_counterfactuals(replayed))
     for change in changes:
         yield f"  what if: {change}"
+    yield from _list_difference(record, decision)
+
+
+def _list_difference(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
     if difference := record.difference(decision.number):
         label = "NOT VERIFIED" if record.is_unverifiable(decision.number) else DIFFERENCE_LABEL
         yield f"  {label}: {difference}"
