@@ -51,6 +51,17 @@ def record(labelled, **more):
     ],
 )
 def test_a_status_recommends_only_the_routes_that_can_decide(changes, routes):
+    assert [one.kind for one in find_routes(changes)] == routes.split()
+
+
+@pytest.mark.parametrize("basis", [{}, {"basis": "Reviews"}])
+def test_each_round_of_a_review_is_exported_to_a_new_file(basis):
+    reviews = (REVIEWED["review"] | basis | {"labels": count} for count in (0, 52, 84))
+    files = [find_routes({"gates": [GATE | {"review": one}]})[-1].words[-1] for one in reviews]
+    assert files == ["review.csv", "review-after-52.csv", "review-after-84.csv"]
+
+
+def find_routes(changes):
     status = {
         "code": "WaitingForGates",
         "message": "",
@@ -59,8 +70,7 @@ def test_a_status_recommends_only_the_routes_that_can_decide(changes, routes):
         "traffic": {"mirrorPercent": 100},
         "gates": [REVIEWED],
     }
-    found = list_routes(draft() | {"status": status | changes}, NOW)
-    assert [one.kind for one in found] == routes.split()
+    return list_routes(draft() | {"status": status | changes}, NOW)
 
 
 @pytest.mark.parametrize(

@@ -92,6 +92,13 @@ def test_a_step_that_will_time_out_promises_no_promotion(tmp_path):
     assert "maxDuration" in summary.action.text
 
 
+def test_a_gate_that_needs_more_labels_asks_for_them_unless_they_are_expected(tmp_path):
+    snapshot = advance(begin(tmp_path, SHADOW, QUALITY | {"minSamples": 5000}), 30)
+    assert summarize_rollout(snapshot).action is WAIT
+    del snapshot.body["status"]["forecast"]  # as after a single upload
+    assert summarize_rollout(snapshot).action.words == ("ledger", "label", "FILE")
+
+
 @pytest.mark.slow
 def test_stopped_data_needs_a_user_until_it_returns(tmp_path):
     laptop = begin(tmp_path, SHADOW, QUALITY | {"minSamples": 5000})

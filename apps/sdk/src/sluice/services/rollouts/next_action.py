@@ -154,6 +154,18 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
             yield NextAction(f"{sent}, and submit their events", ("ledger", "event", "FILE"))
         yield NextAction("make sure that the deployment receives requests")
     yield from _extend_wait(snapshot)
+    if _lacks_labels(status):
+        more = "log more predictions" if snapshot.view.get("logOnly") else "send more requests"
+        yield NextAction(f"{more}, and submit their labels", ("ledger", "label", "FILE"))
+
+
+def _lacks_labels(status: Object) -> bool:
+    """Return whether a gate needs more labels, and none are known to be on their way."""
+    return "forecast" not in status and any(
+        needs_labels(one) and one["verdict"] == "Inconclusive" and not one["wait"].get("code")
+        for one in status.get("gates", ())
+        if "wait" in one
+    )
 
 
 def _extend_wait(snapshot: Snapshot) -> Iterator[NextAction]:

@@ -72,6 +72,8 @@ class LabelNeed:
     """Whether inputs are recorded, so that reviewers can see them."""
     review: str
     """How many rows of which kind a review needs, or "" if it saves no labels."""
+    reviewed: int = 0
+    """How many rows have been reviewed so far."""
     has_package: bool = True
     """False for a user's own server, which no backtest or batch job can run."""
 
@@ -81,14 +83,21 @@ def choose_routes(need: LabelNeed) -> list[Route]:
     if need.seconds <= _SOON_SECONDS:
         left = format_seconds(max(need.seconds, 1))
         return [Route(WAIT, f"wait, because enough labels arrive in about {left}")]
-    review = _build_review_route(need.name, need.review, has_inputs=need.has_inputs)
+    review = _build_review_route(need.name, need.review, need.reviewed, has_inputs=need.has_inputs)
     routes = [*_list_backtests(need), *([review] if need.review else [])]
     return routes[::-1] if need.backtest else routes
 
 
-def _build_review_route(name: str, rows: str, *, has_inputs: bool) -> Route:
-    words = ("label", name) if has_inputs else ("export", name, "review.csv")
+def _build_review_route(name: str, rows: str, reviewed: int, *, has_inputs: bool) -> Route:
+    # An export does not overwrite the file of an earlier round.
+    file = f"review-after-{reviewed}.csv" if reviewed else "review.csv"
+    words = ("label", name) if has_inputs else ("export", name, file)
     return Route("Review", f"label {rows} in the review queue", ("review", *words))
+
+
+def _count_reviewed(status: Fields) -> int:
+    counts = (one.get("review", {}).get("labels", 0) for one in status.get("gates", ()))
+    return max(counts, default=0)
 
 
 def count_unfinished_reviews(gates: Iterable[Fields]) -> int:
@@ -139,10 +148,10 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
         return [route._replace(text=route.text + restart)]
     has_inputs = spec.get("recording") is not None
-    left = count_unfinished_reviews(status.get("gates", ()))
+    left, reviewed = count_unfinished_reviews(status.get("gates", ())), _count_reviewed(status)
     if left and is_analysing and not codes & _OBSTACLES:
         rows = f"about {format_count(left, 'more row')}"
-        route = _build_review_route(name_of(body), rows, has_inputs=has_inputs)
+        route = _build_review_route(name_of(body), rows, reviewed, has_inputs=has_inputs)
         return [route._replace(is_started=True)]
     gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
     is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
@@ -157,6 +166,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         recorded=status.get("recordedLabels", 0),
         has_inputs=has_inputs,
         review=_describe_review(gates),
+        reviewed=reviewed,
         has_package=has_package,
     )
     return choose_routes(need)
