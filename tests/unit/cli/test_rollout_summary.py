@@ -286,3 +286,9 @@ def test_a_column_without_predictions_yet_does_not_unfold_its_gate(code, is_quie
     gate = {"name": "quality", "metric": "Accuracy", "verdict": "Inconclusive"}
     line = describe_gate(gate | {"unjudgedColumns": [{"column": "region", "code": code}]})
     assert line.is_quiet is is_quiet
+
+
+def test_a_squared_error_is_marked_as_limited_because_it_differs_from_the_plain_one():
+    gate = {"name": "quality", "metric": "MeanSquaredError", "verdict": "Harm"}
+    text = describe_gate(gate | {"estimate": 0.78, "scale": "Change"}).text
+    assert text.endswith("+78.0% vs stable, with outliers limited")

@@ -12,10 +12,11 @@ from sluice_judge.compare.judging import compare_table
 from sluice_judge.compare.result import GateResult
 from sluice_judge.outcome import TRADE_OFF
 from sluice_judge.tables import PairTable
+from sluice_package.holdout_measures import compute_error_losses
 from sluice_package.objective import Objective
 
 from sluice_components.evaluate.gross_faults import Pair
-from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
+from sluice_components.evaluation_report import ChampionResult, Comparison, Loss, format_value
 from sluice_components.holdout_predictions import Predictions
 from sluice_components.plural import format_count
 from sluice_components.row_sample import spread_positions
@@ -25,6 +26,10 @@ _MAX_ROWS: Final = 2_000_000
 """A larger hold-out is sampled, to bound the memory."""
 _CONFIDENCE: Final = 0.94
 """The bounds of a default gate err with 5% and 1%."""
+_CLIPPED: Final = {Metric.MEAN_ABSOLUTE_ERROR, Metric.MEAN_SQUARED_ERROR, Metric.PINBALL_LOSS}
+"""The metrics whose gates limit outlying errors."""
+_NOTICEABLE: Final = 0.001
+"""The relative difference from which a user who recomputes a figure gets other digits."""
 _STANDINGS: Final = {
     Verdict.SAFE.value: (ChampionResult.NOT_WORSE, "not worse than the champion"),
     Verdict.HARM.value: (ChampionResult.WORSE, "worse than the champion"),
@@ -60,6 +65,7 @@ def judge_pair(
         if gate.concern or gate.verdict == Verdict.HARM
     )
     standing, conclusion = _STANDINGS[found.verdict]
+    note += _describe_clipping(found.gates[0], pair, objective)
     return Comparison(
         standing=standing,
         reason=f"{conclusion}: {found.message.removesuffix('.')}{note}",
@@ -85,6 +91,22 @@ def _describe_figure(gate: GateResult) -> dict[str, Any]:
         "high": gate.low and -gate.low * scale,
         "confidence": _CONFIDENCE,
     }
+
+
+def _describe_clipping(gate: GateResult, pair: Pair, objective: Objective) -> str:
+    """Return a clause with the plain mean errors, if the gate's figures differ from them."""
+    if not gate.figures or gate.metric not in _CLIPPED:
+        return ""
+    power, figure = 2 if gate.metric == Metric.MEAN_SQUARED_ERROR else 1, gate.figures[0]
+    errors = (np.asarray(one.truth - one.predicted, dtype=float) for one in pair)
+    losses = (compute_error_losses(one, objective.quantile) for one in errors)
+    new, old = (float(np.mean(one**power)) for one in losses)
+    if np.allclose((new, old), (figure.candidate, figure.stable), rtol=_NOTICEABLE, atol=0):
+        return ""
+    return (
+        "; the comparison limits outlying errors, and without this limit the values are"
+        f" {format_value(new)} and {format_value(old)}"
+    )
 
 
 def _build_table(pair: Pair, units: RowUnits) -> PairTable:

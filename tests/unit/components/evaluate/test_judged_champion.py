@@ -1,19 +1,26 @@
 """Without `champion.metric`, the gates of a rollout judge the hold-out."""
 
 from dataclasses import replace
+from functools import partial
 from types import SimpleNamespace
 
 import numpy as np
 import pandas as pd
 import pytest
 from scipy.special import expit
+from sklearn import metrics
 from sluice.services.approvals.comparison import Evaluation, describe_differences
 from sluice.services.approvals.results import ModelEvidence
 from sluice_components.draft.infer import infer_project
+from sluice_components.evaluate.judging import judge_pair
+from sluice_components.evaluation_report import format_value
+from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.project.checks import Champion
 from sluice_components.project.config import as_parameter
 from sluice_components.project.source import Source
 from sluice_components.register.checks import read_evaluation
+from sluice_components.row_units import RowUnits
+from sluice_package.objective import Objective
 from support.models.stages import build_project, run_stages
 
 RANDOM, COUNT = np.random.default_rng(5), 6000
@@ -110,3 +117,30 @@ def test_an_approval_shows_the_verdict_only_against_the_same_stable_model(tmp_pa
 
     assert same.endswith("was Harm.")
     assert "worse on accuracy" in other
+
+
+@pytest.mark.parametrize(
+    ("objective", "measure"),
+    [
+        ({"loss": "squared"}, metrics.mean_squared_error),
+        ({"loss": "absolute"}, metrics.mean_absolute_error),
+        ({"quantile": 0.9}, partial(metrics.mean_pinball_loss, alpha=0.9)),
+    ],
+    ids=["squared", "absolute", "pinball"],
+)
+@pytest.mark.parametrize("outlier", [0, 1e4])
+def test_the_comparison_shows_the_errors_that_scikit_learn_computes(objective, measure, outlier):
+    random = np.random.default_rng(0)
+    truth = random.uniform(10, 20, 3000)
+    new, old = truth + random.uniform(-2, 2, 3000), truth + random.uniform(-1, 1, 3000)
+    truth[-1] += outlier
+    pair = (
+        RegressionPredictions(truth=truth, predicted=new),
+        RegressionPredictions(truth=truth, predicted=old),
+    )
+
+    text = judge_pair(Objective(goal="amount", **objective), pair, RowUnits()).describe()
+
+    assert format_value(measure(truth, new)) in text
+    assert format_value(measure(truth, old)) in text
+    assert ("outlying" in text) == bool(outlier)

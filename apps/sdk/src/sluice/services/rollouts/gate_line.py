@@ -258,6 +258,9 @@ def _measure(gate: Fields) -> str:
     own = {
         (Metric.ACCURACY, "Difference"): f"accuracy {100 * estimate:+.1f} points vs {baseline}",
         (Metric.PREDICTION_SHIFT, "Value"): f"{format_percent(estimate)} of predictions differ",
+        (Metric.MEAN_SQUARED_ERROR, "Change"): (
+            f"{known.noun} {estimate:+.1%} vs {baseline}, with outliers limited"
+        ),
     }
     if (metric, scale) in own or known.family in {Family.DISTRIBUTION, Family.EVENTS}:
         return own.get((metric, scale or ""), "")
