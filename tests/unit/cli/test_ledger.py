@@ -275,3 +275,11 @@ def test_a_label_for_an_expired_prediction_names_the_retention_setting(tmp_path)
     said = " ".join(say(tmp_path, f"{HEAD}expired,1\n").split())
     assert "30 days" in said
     assert "sluice ledger retention" in said
+
+
+@pytest.mark.parametrize("accepted", ["", "r0,1\n"], ids=["all", "some"])
+def test_many_rejected_labels_are_grouped_by_their_reason(ledger, tmp_path, accepted):
+    ledger.append_predictions([answered(f"s{number}") for number in range(30)])
+    lines = "".join(f"s{number},{'cat' if number < 28 else 'dog'}\n" for number in range(30))
+    with raises(LedgerError, "RecordsRejected", ":2 and 27 more", "'cat'", "'dog'"):
+        say(tmp_path, HEAD + lines + accepted)

@@ -1,6 +1,6 @@
 """Submits the labels or events of a file for a command, and summarizes the result by line."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
 
@@ -116,7 +116,8 @@ def submit_records(
         warn(explain_expiry(what, retention_days))
     if refused:
         hint = SCOPE_HINT if any(one.code == AMBIGUOUS for _, one in refused) else ""
-        raise LedgerError(_format_refusals(what, refused), hint=hint, code="RecordsRejected")
+        problem = _format_refusals(what, refused, len(ids))
+        raise LedgerError(problem, hint=hint, code="RecordsRejected")
     return counts["contradicting"] + (counts["unanswered"] if with_late and retention_days else 0)
 
 
@@ -204,8 +205,18 @@ def format_contradictions(
         yield f"{format_request_row(one)} was {one.kept}, now {one.refused}{line}"
 
 
-def _format_refusals(what: str, refused: Sequence[tuple[str, Refusal]]) -> str:
-    lines = [f"{location}: {one.reason}" for location, one in refused[:MAX_SHOWN]]
-    if more := len(refused) - MAX_SHOWN:
-        lines += [f"and {more} more"] if more > 0 else []
+def _format_refusals(what: str, refused: Sequence[tuple[str, Refusal]], total: int) -> str:
+    """List the rejected records. If there are many, list each reason once."""
+    groups = defaultdict[tuple[str, str], list[str]](list)
+    for location, one in refused:
+        groups[one.reason, "" if len(refused) > MAX_SHOWN else location].append(location)
+    shown = list(groups.items())[:MAX_SHOWN]
+    lines = [
+        f"{first}{f' and {len(others):,} more' if others else ''}: {reason}"
+        for (reason, _), (first, *others) in shown
+    ]
+    if more := len(refused) - sum(len(locations) for _, locations in shown):
+        lines.append(f"and {more:,} more")
+    if len(refused) == total:
+        return "\n".join((*lines, f"no {what} were accepted"))
     return "\n".join((*lines, f"these {what} were rejected; all others in the file were accepted"))
