@@ -3,6 +3,7 @@
 import pytest
 from sluice.services.installation import home as opened
 from sluice.services.installation.local import control as local
+from sluice_base.errors import CODE_MARK
 from sluice_kube.errors import ExternalError
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import AlreadyRunningError
@@ -19,7 +20,12 @@ def test_a_failed_start_is_reported_with_the_logged_error(tmp_path):
     said = _refusal(
         tmp_path, "StartFailed", logged="starting\nsluice: port 9000 is taken\n", ended=True
     )
-    assert_message(said, "\nsluice: port 9000 is taken\n")
+    assert_message(said, "\nport 9000 is taken\n")
+
+
+def test_a_taken_port_suggests_stopping_sluice_in_another_folder(tmp_path):
+    logged = f"{CODE_MARK}PortTaken\nsluice: port 9000 is taken\n"
+    assert_message(_refusal(tmp_path, "StartFailed", logged=logged, ended=True), "sluice down")
 
 
 def test_a_full_disk_is_reported_even_without_a_log(tmp_path, monkeypatch):

@@ -273,8 +273,10 @@ class ServerLog:
     def last_lines(self) -> str:
         """Return the last error message, or the last lines if there is none."""
         lines = self._read()
-        refused = [line for line in lines if line.startswith("sluice:")]
+        refused = [line.removeprefix("sluice: ") for line in lines if line.startswith("sluice:")]
         words = refused[-1:] or lines[-10:] or ["(nothing was logged)"]
+        if self.find_code() == "PortTaken":
+            words.append("if Sluice is running in another folder, run `sluice down` there")
         if shutil.disk_usage(self.path.parent).free < FULL_BYTES:
             words = [f"{self.path.parent}: the disk is full; free some space and try again", *words]
         return "\n".join(words) + f"\n(full log: {self.path})"
