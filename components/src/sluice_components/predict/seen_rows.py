@@ -145,6 +145,8 @@ class TrainingMatcher:
             is_exact=is_own_source,
             is_traffic=live is not None,
         )
+        if seen.mask.any():
+            seen.notes.append("may have seen any earlier row, so those count as its training data")
         if undecided.any() and (is_own_source or not is_vouched):
             undecided = self._apply_reserve(seen, undecided, is_own_source=is_own_source)
         if self.record.indexes:

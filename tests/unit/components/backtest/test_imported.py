@@ -39,6 +39,7 @@ def test_a_cut_off_date_proves_only_rows_with_a_later_time(package):
     model = package(trained_until="2024-01-20")
     found = score(model, ROWS, time="at")
     assert found.left_out == {IN_CANDIDATE: 480, MAYBE_IN_CANDIDATE: 14}
+    assert any("any earlier row" in note for note in found.notes)
     assert not found.against_safe
     assert "no time" in score(model, NEW).against_safe[0]
 
