@@ -22,6 +22,8 @@ from sluice_components.table.times import ZONE_PATTERN
 _ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in NOTATION), SPACED))
 _DATE: Final = r"^([0-9]{1,2})([./-])([0-9]{1,2})[./-]([0-9]{4}|[0-9]{2})(?:[ T].*)?$"
 _ISO: Final = r"^[0-9]{4}(?:-?[0-9]{1,2}(?:-?[0-9]{1,2}(?:[ T].*)?)?)?$"
+_ISO_BASIC: Final = r"^[12][0-9]{3}(?:0[1-9]|1[0-2])[0-3][0-9]T[0-2][0-9][0-5][0-9]"
+"""A timestamp without separators, such as 20141013T093000. Without a time, it is a number."""
 _YEAR_FIRST: Final = r"^([0-9]{4})[./]([0-9]{1,2})[./]([0-9]{1,2})"
 _NAMED: Final = r"(?i)^[0-9a-z ,.-]*(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[ ,.-]"
 _CLOCKS: Final = (
@@ -125,7 +127,7 @@ class DateEvidence:
             year_first=_weigh(
                 pc.and_(
                     pc.or_(_matches(text, _ISO), _matches(text, _YEAR_FIRST)),
-                    _matches(text, r"^[0-9]{4}[-./][0-9]"),
+                    _matches(text, rf"^[0-9]{{4}}[-./][0-9]|{_ISO_BASIC}"),
                 ),
                 weights,
             ),
@@ -155,7 +157,7 @@ class DateEvidence:
 
 def is_date_like(text: pa.ChunkedArray) -> pa.ChunkedArray:
     """Return a mask of the cells that start like a date or contain a month name."""
-    return pc.or_(_matches(text, r"^[0-9]{1,4}[-./]"), _matches(text, _NAMED))
+    return pc.or_(_matches(text, rf"^[0-9]{{1,4}}[-./]|{_ISO_BASIC}"), _matches(text, _NAMED))
 
 
 def strip_notation(text: pa.ChunkedArray) -> pa.ChunkedArray:

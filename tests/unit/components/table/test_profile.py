@@ -168,3 +168,11 @@ def test_a_code_that_is_also_a_missing_value_marker_is_ambiguous(tmp_path, lines
         assert_message(found.doubts[0], "'NA'", f"`{key}`")
         stated = look(tmp_path, "country,sales", *lines, missing=("", "N/A"))
         assert (stated.columns[0].missing, stated.doubts) == (0, ())
+
+
+def test_iso_timestamps_without_separators_are_recognized_but_similar_codes_are_not(tmp_path):
+    lines = ("sold,at,code", "20141013T000000,20250102T0930Z,48213377T0012")
+    found = look(tmp_path, *lines, "20150225T000000,20250103T1745Z,20149913T0001")
+
+    assert types(found) == {"sold": "timestamp", "at": "timestamp", "code": "string"}
+    assert found.columns[0].odd == ()
