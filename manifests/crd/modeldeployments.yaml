@@ -4782,8 +4782,8 @@ spec:
                       type: string
                       maxLength: 128
                     segments:
-                      description: Harmed segments first, thin ones last. `sluice rollout explain` lists
-                        all of them.
+                      description: Harmed segments first, thin ones last. `rollout explain --verbose`
+                        lists all of them.
                       type: array
                       items:
                         description: What a gate has proven for the requests that have one value in one

@@ -340,7 +340,7 @@ class GateStatus(StatusModel):
     `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`, `Withdrawn` or
     `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
-    """Harmed segments first, thin ones last. `sluice rollout explain` lists all of them."""
+    """Harmed segments first, thin ones last. `rollout explain --verbose` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Segment columns that cannot be judged."""
     blind_since: Instant | None = None
