@@ -7,7 +7,8 @@ RUN := $(UV) run --frozen --no-sync
 OWN_LOCKS := packages/serving packages/serving-v1
 # those environments keep the Python of the images if UV_PYTHON selects another one for the workspace
 IMAGE_PYTHON := $(if $(findstring 3.11,$(UV_PYTHON)),,UV_PYTHON=3.11)
-UNITS := $(patsubst %/src,%,$(wildcard */src apps/*/src packages/*/src))
+# a unit that has moved leaves a folder with only bytecode, so look for the marker of its package
+UNITS := $(foreach marker,$(wildcard */src/*/py.typed */*/src/*/py.typed),$(firstword $(subst /src/, ,$(marker))))
 SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))
 CORES := $(shell getconf _NPROCESSORS_ONLN)
 PYTEST := $(RUN) pytest --slowest 15 --no-loadscope-reorder --max-worker-restart 0 $(PYTEST_OPTIONS)

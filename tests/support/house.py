@@ -14,6 +14,7 @@ OWN_LOCKS = ("packages/serving", "packages/serving-v1")
 UNITS = tuple(
     path.parent.relative_to(ROOT).as_posix()
     for path in sorted((*ROOT.glob("*/src"), *ROOT.glob("*/*/src")))
+    if path.with_name("pyproject.toml").exists()
 )
 """The folder of each Python package."""
 _FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
