@@ -17,6 +17,7 @@ from sklearn.dummy import DummyClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 
+from support.gateway.shared_client import open_client
 from support.local.packages import COMMON, REGION, asking
 from support.models.packages import TARGET, write_model
 from support.stack.installation import SERVING, Stack
@@ -66,6 +67,7 @@ class Users:
     burst: int = 1
     """How many requests are sent at once. The rate counts them all."""
     region: str = COMMON
+    rows: int = 1
     token: str = ""
     _answers: list[Answer] = field(default_factory=list)
 
@@ -98,8 +100,9 @@ class Users:
     def _ask(self) -> None:
         sent, path = datetime.now(UTC), f"/v2/models/{self.deployment}/infer"
         headers = {"authorization": f"Bearer {self.token}"} if self.token else {}
+        body = asking(self.region, self.rows)
         try:
-            got = self.client.post(path, json=asking(self.region), headers=headers)
+            got = self.client.post(path, json=body, headers=headers)
         except httpx.HTTPError as error:
             got = httpx.Response(0, text=repr(error))
         answer = Answer(
@@ -137,12 +140,7 @@ def open_gateway(stack: Stack) -> httpx.Client:
     """Open a client of the gateway's NodePort."""
     host = stack.find_host()
     port = stack.get("service", "sluice-gateway")["spec"]["ports"][0]["nodePort"]
-    return httpx.Client(
-        base_url=f"http://{host}:{port}",
-        timeout=PATIENCE_SECONDS,
-        limits=httpx.Limits(),
-        trust_env=False,
-    )
+    return open_client(f"http://{host}:{port}", PATIENCE_SECONDS)
 
 
 def upload_model(trainer: Trainer, name: str, hook: Callable[[pd.DataFrame], pd.DataFrame]) -> str:

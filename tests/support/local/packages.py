@@ -44,6 +44,7 @@ def copy_of(package: Path, folder: Path) -> Path:
     return folder
 
 
-def asking(region: str) -> dict[str, Any]:
-    """The V2 request of one row."""
-    return {"inputs": [{"name": REGION, "shape": [1], "datatype": "BYTES", "data": [region]}]}
+def asking(region: str, rows: int = 1) -> dict[str, Any]:
+    """The V2 request of one row, or of that many copies."""
+    data = [region] * rows
+    return {"inputs": [{"name": REGION, "shape": [rows], "datatype": "BYTES", "data": data}]}

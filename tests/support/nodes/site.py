@@ -7,6 +7,7 @@ from dataclasses import dataclass
 import httpx
 
 from support.eventually import eventually
+from support.gateway.shared_client import open_client
 from support.gateway.users import PATIENCE_SECONDS
 from support.house import ROOT
 from support.nodes.cluster import STORAGE_NODE, WORKERS, locate_pods, scheduling_only_on
@@ -71,12 +72,7 @@ class Site:
         node_port = self.stack.get("service", name)["spec"]["ports"][0]["nodePort"]
         # kube-proxy adds the port later, and refuses connections until a Pod is ready
         eventually(lambda: _is_reachable(host, node_port), within=180, every=0.2)
-        return httpx.Client(
-            base_url=f"http://{host}:{node_port}",
-            timeout=PATIENCE_SECONDS,
-            limits=httpx.Limits(),
-            trust_env=False,
-        )
+        return open_client(f"http://{host}:{node_port}", PATIENCE_SECONDS)
 
     def find_serving_worker(self, revision: str) -> str:
         """Find a worker whose model server is serving the revision. It must have traffic."""
