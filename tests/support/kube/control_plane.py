@@ -88,7 +88,9 @@ def kubernetes_version() -> str:
 def node_programs() -> Path:
     """Return the folder into which tools/node installs programs."""
     home = os.environ.get("SLUICE_NODE_HOME") or Path.home() / ".cache" / "sluice" / "node"
-    return Path(home) / kubernetes_version().rpartition(".")[0] / "bin"
+    selected = Path(home) / "state" / "kubernetes"
+    version = selected.read_text() if selected.exists() else kubernetes_version()
+    return Path(home) / version.rpartition(".")[0] / "bin"
 
 
 class ControlPlane:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from support.house import ROOT
-from support.kube.control_plane import kubernetes_version
+from support.kube.control_plane import kubernetes_version, node_programs
 
 NODE = ROOT / "tools" / "node"
 PARTS = ("settings", "message", "cluster", "process", "share", "life", "control_plane", "build")
@@ -66,9 +66,11 @@ def test_an_existing_cluster_cannot_be_renamed(three):
     assert "holds the cluster trio" in shell("check_settings", three, name="other").stderr
 
 
-def test_a_cluster_keeps_its_selected_kubernetes_until_it_is_wiped(three):
+def test_a_cluster_keeps_its_selected_kubernetes_until_it_is_wiped(three, monkeypatch):
     assert shell("save_settings", three, kubernetes="v1.99.2").returncode == 0
     assert shell("refuse_other_kubernetes; echo $BIN", three).stdout == f"{three}/v1.99/bin\n"
+    monkeypatch.setenv("SLUICE_NODE_HOME", str(three))
+    assert node_programs() == three / "v1.99" / "bin"
     (three / "state" / "lock").touch()
     assert shell("wipe", three).returncode == 0
     assert shell("echo $KUBERNETES_VERSION", three).stdout.strip() == kubernetes_version()
