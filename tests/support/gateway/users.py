@@ -20,7 +20,7 @@ from sklearn.preprocessing import FunctionTransformer
 from support.gateway.shared_client import open_client
 from support.local.packages import COMMON, REGION, asking
 from support.models.packages import TARGET, write_model
-from support.stack.installation import SERVING, Stack
+from support.stack.installation import Stack
 from support.stack.packages import TRUTH, Shelf
 from support.stack.training import Trainer
 
@@ -130,7 +130,8 @@ def describe_failures(answers: Iterable[Answer]) -> dict[str, str]:
 def install_stack(stack: Stack, *values: str, files: Iterable[Path] = ()) -> httpx.Client:
     """A client of the gateway, once a model can be deployed."""
     stack.install(*(f"--values={file}" for file in files), "--set", ",".join((*VALUES, *values)))
-    for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *SERVING):
+    serving = stack.list_serving()
+    for part in ("deployment/sluice-operator", "statefulset/sluice-prometheus", *serving):
         stack.await_rolled_out(part)
     stack.await_jobs()
     return open_gateway(stack)

@@ -43,7 +43,6 @@ PROFILE = ROOT / "helm" / "sluice" / "values-kind.yaml"
 READY_SECONDS = 420.0
 DEPLOYED = ("sluice-operator", "sluice-monitor", "sluice-ledger", "sluice-mlflow")
 STATEFUL = ("sluice-postgresql", "sluice-object-store", "sluice-prometheus", "sluice-alertmanager")
-SERVING = ("deployment/sluice-gateway", *["statefulset/sluice"] * HAS_SELDON)
 
 Object = dict[str, Any]
 
@@ -100,9 +99,15 @@ class Stack:
             self.await_rolled_out(f"deployment/{name}")
         for name in STATEFUL:
             self.await_rolled_out(f"statefulset/{name}")
-        for name in () if is_seldon_v1() else SERVING:
+        for name in () if is_seldon_v1() else self.list_serving():
             self.await_rolled_out(name)
         self.await_jobs()
+
+    def list_serving(self) -> tuple[str, ...]:
+        """The gateway, and Seldon's model servers unless the release has no Seldon."""
+        values = json.loads(self.helm("get", "values", RELEASE, "--output=json")) or {}
+        has_seldon = values.get("global", {}).get("backend") != "Kubernetes"
+        return ("deployment/sluice-gateway", *["statefulset/sluice"] * has_seldon)
 
     def await_jobs(self) -> None:
         """Wait until the buckets are created."""
