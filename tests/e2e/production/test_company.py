@@ -8,6 +8,7 @@ import os
 import pickle
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -55,6 +56,10 @@ ROWS = pd.DataFrame({REGION: [*TRUTH] * 40, TARGET: [*TRUTH.values()] * 40})
 AT_ONCE = {"strategy": {"type": "Immediate", "ungated": True}, "gates": []}
 SLO = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.2"}
 BURST, BATCH_ROWS = 60, 5_000
+INLINE_ROWS = 128
+"""The largest request that a compiled model computes in its event loop."""
+OVERLOAD_SECONDS = 120
+"""Longer than six timeouts of the liveness probe."""
 CONNECT = "import socket, sys; socket.create_connection(('::1', int(sys.argv[1])))"
 
 
@@ -232,6 +237,29 @@ def test_a_candidate_that_is_slow_only_through_its_queue_is_rolled_back(cluster,
         status = served.until_phase("RolledBack")
         assert "latency" in status["message"]
         record_property("message", status["message"])
+
+
+def test_an_overloaded_compiled_model_sheds_requests_and_is_not_restarted(cluster, record_property):
+    def send(rate, seconds):
+        users.rate = rate
+        with users.running():
+            time.sleep(seconds)
+        return users.take_answers()
+
+    with serve(cluster, "overload", publish_compiled(cluster, "busy", is_heavy=True)) as served:
+        (server,), users = list_servers(served), served.create_users()
+        users.rows = INLINE_ROWS
+        capacity = 1 / min(one.seconds for one in send(2, 5))
+        answers = send(3 * capacity, OVERLOAD_SECONDS)
+        failed = ("--field-selector", f"reason=Unhealthy,involvedObject.name={server}")
+        events = kubectl("get", "events", "-n", NAMESPACE, *failed).splitlines()
+        record_property("capacity per second", round(capacity))
+        record_property("statuses", Counter(one.status for one in answers))
+        record_property("failed probes", [one for one in events if "Startup" not in one][1:])
+        (container,) = cluster.stack.get("pod", server)["status"]["containerStatuses"]
+        assert (container["restartCount"], container["ready"]) == (0, True)
+        assert any("still busy" in one.text for one in answers)
+        eventually(lambda: not describe_failures(send(2, 5)))
 
 
 def test_drains_lose_nothing(cluster, record_property):
