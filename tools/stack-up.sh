@@ -15,4 +15,7 @@ if [ "$BACKEND" = SeldonV2 ]; then
     kubectl apply --namespace sluice --filename tests/e2e/stack/seldon.yaml >/dev/null
     set -- --set seldon.serverConfig.install=true
 fi
+case $(kubectl get service kubernetes --output 'jsonpath={.spec.clusterIP}') in
+    *:*) set -- "$@" --set global.ipv6=true ;;
+esac
 sh helm/kind/install.sh "--kubeconfig $KUBECONFIG" --set kfp.enabled=false "$@"

@@ -154,3 +154,16 @@ def test_missing_layers_are_linked_after_their_parents(three):
         on_node node-2 list_missing_layers
     """
     assert shell(script, three).stdout.splitlines() == ["b a", "c b", "d "]
+
+
+def test_a_cluster_keeps_ipv6_until_it_is_wiped(tmp_path):
+    (tmp_path / "state").mkdir()
+    assert shell("check_ipv6 ''; save_settings", tmp_path, ipv6="true").returncode == 0
+    done = shell("on_each_node eval 'echo $NODE_IP $POD_CIDR $DNS_IP'", tmp_path)
+    assert done.stdout == "fd00:254::2 fd00:244::/64 fd00:96::a\n"
+
+
+def test_an_existing_cluster_does_not_switch_to_ipv6(three):
+    stubs = "check_socket_folder() { true; }; need_packages() { exit 0; }"
+    done = shell(f"{stubs}; up", three, ipv6="true")
+    assert (done.returncode, "needs a new cluster" in done.stderr) == (1, True)

@@ -20,9 +20,15 @@ refuse_other_kubernetes() {
       "or unset SLUICE_NODE_KUBERNETES"
 }
 
+check_ipv6() { # check_ipv6 OPTIONS
+  [[ $1 != --nodes* && (! -d $PKI || -e $STATE/ipv6) ]] ||
+    fail "SLUICE_NODE_IPV6 needs a new cluster with one node: run 'node down --wipe' and 'node up'"
+}
+
 save_settings() {
   echo "$CLUSTER $SUBNET" >"$SLUICE_NODE_HOME/cluster"
   [ "$KUBERNETES_VERSION" = "$PINNED_KUBERNETES" ] || echo "$KUBERNETES_VERSION" >"$STATE/kubernetes"
+  [ -z "${SLUICE_NODE_IPV6:-}" ] || touch "$STATE/ipv6"
 }
 
 refuse_foreign_cluster() { # the alias of a cluster's link is its home
@@ -52,7 +58,7 @@ node_names() { # the first node is `node` in a cluster of any size, so it keeps 
 # shellcheck disable=SC2034 # the command reads these variables
 on_node() { # on_node NODE COMMAND...: run the command with the node's variables
   local NODE_NAME=$1 number=1 NODE_STATE=$STATE CGROUP=$CLUSTER KUBELET=kubelet
-  local NAMESPACE=$CLUSTER NODE_IP=$API_IP NODE_SUFFIX=''
+  local NAMESPACE=$CLUSTER NODE_IP=$ADVERTISED_IP NODE_SUFFIX=''
   shift
   if [ "$NODE_NAME" != node ]; then
     number=${NODE_NAME#node-} NODE_STATE=$STATE/$NODE_NAME
@@ -62,6 +68,7 @@ on_node() { # on_node NODE COMMAND...: run the command with the node's variables
     NAMESPACE=$CLUSTER.$NODE_NAME NODE_IP=${SUBNET%.*}.1$number NODE_SUFFIX=" on $NODE_NAME"
   fi
   local RUN=$NODE_STATE/run LOG=$NODE_STATE/log POD_CIDR=${ALL_PODS_CIDR%.*.*}.$((number - 1)).0/24
+  [ -z "${SLUICE_NODE_IPV6:-}" ] || POD_CIDR=$ALL_PODS_CIDR
   "$@"
 }
 

@@ -28,7 +28,7 @@ start_api_server() {
   local options=(
     --etcd-servers http://127.0.0.1:2379
     --bind-address 0.0.0.0
-    --advertise-address "$API_IP"
+    --advertise-address "$ADVERTISED_IP"
     --service-cluster-ip-range "$SERVICE_CIDR"
     --authorization-mode "Node,RBAC"
     --enable-admission-plugins NodeRestriction

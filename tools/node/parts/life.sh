@@ -10,6 +10,7 @@ up() { # up [--control-plane | --nodes N]: start what is stopped, and print the 
   local given=$* scope=node
   check_socket_folder "$RUN"
   refuse_other_kubernetes
+  [ -z "${SLUICE_NODE_IPV6:-}" ] || check_ipv6 "$given"
   [ "$given" != --control-plane ] || scope=control-plane
   [ "$scope" = control-plane ] || need_packages "${WORKER_PACKAGES[@]}"
   need_packages "${NETWORK_PACKAGES[@]}"

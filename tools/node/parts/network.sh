@@ -25,6 +25,13 @@ network() {
   is_single_node ||
     in_router iptables --wait -t nat -A POSTROUTING -s "$ALL_PODS_CIDR" -o eth0 -j MASQUERADE
   in_router ip route add default via "$HOST_IP"
+  [ -z "${SLUICE_NODE_IPV6:-}" ] || add_ipv6
+}
+
+add_ipv6() { # the host has no such address, so it reaches only the API server, over IPv4
+  in_router sysctl -qw net.ipv6.conf.all.forwarding=1 net.ipv6.conf.default.accept_dad=0
+  in_router ip address add "$ADVERTISED_IP/128" dev eth0 nodad
+  in_router ip route add "$SERVICE_CIDR" dev eth0
 }
 
 create_namespace() {

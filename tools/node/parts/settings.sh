@@ -29,12 +29,21 @@ ALL_PODS_CIDR=10.244.0.0/16
 SERVICE_CIDR=10.96.0.0/16
 KUBERNETES_IP=10.96.0.1
 DNS_IP=10.96.0.10
+ADVERTISED_IP=$API_IP # where pods find the API server
+EVERYWHERE=0.0.0.0/0
+
+# With SLUICE_NODE_IPV6, pods and Services have only IPv6. A cluster keeps this until it is wiped.
+[ ! -e "$STATE/ipv6" ] || SLUICE_NODE_IPV6=true
+if [ -n "${SLUICE_NODE_IPV6:-}" ]; then
+  ALL_PODS_CIDR=fd00:244::/64 SERVICE_CIDR=fd00:96::/112
+  KUBERNETES_IP=fd00:96::1 DNS_IP=fd00:96::a ADVERTISED_IP=fd00:254::2 EVERYWHERE=::/0
+fi
 
 # A single node shares the control plane's namespace. For other nodes, `on_node` overrides these
 # variables, and also RUN and LOG.
 NODE_NAME=node
 NODE_STATE=$STATE
-NODE_IP=$API_IP
+NODE_IP=$ADVERTISED_IP
 NAMESPACE=$CLUSTER
 POD_CIDR=10.244.0.0/24
 CGROUP=$CLUSTER # the parent cgroup of the node's pods

@@ -71,7 +71,7 @@ write_cni() { # pods keep their addresses between nodes, so only a single node m
 {"cniVersion": "0.4.0", "name": "$CLUSTER", "plugins": [
   {"type": "bridge", "bridge": "cni0", "isGateway": true, "ipMasq": $masquerade, "hairpinMode": true,
    "ipam": {"type": "host-local", "dataDir": "$NODE_STATE/leases",
-            "ranges": [[{"subnet": "$POD_CIDR"}]], "routes": [{"dst": "0.0.0.0/0"}]}},
+            "ranges": [[{"subnet": "$POD_CIDR"}]], "routes": [{"dst": "$EVERYWHERE"}]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 JSON
 }
