@@ -7,6 +7,7 @@ PostgreSQL, the object store, Prometheus, the monitor, and Seldon's scheduler an
 from collections.abc import Iterable
 from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import cycle
 
 import pytest
 from support.eventually import eventually
@@ -22,6 +23,7 @@ from support.nodes.cluster import (
 )
 from support.nodes.site import REPLICATED, SERVERS, Site
 
+DRAINS = 20
 RECOVERY_SECONDS = 60
 """How long a node stays unreachable after Kubernetes has noticed, unless requests succeed."""
 pytestmark = [pytest.mark.stress, pytest.mark.timeout(1800)]
@@ -52,12 +54,13 @@ def test_replicas_run_on_different_nodes(site):
         assert len(set(pods.values())) == len(pods) > 1, pods
 
 
+@pytest.mark.timeout(3600)
 def test_draining_each_worker_fails_no_request(site, load, figures):
     with load.running():
-        for node in WORKERS:
-            figures[f"pods on {node}"], began = list_pods_on(node), datetime.now(UTC)
+        for number, node in zip(range(1, DRAINS + 1), cycle(WORKERS)):
+            figures[f"pods before drain {number}"], began = list_pods_on(node), datetime.now(UTC)
             with drained(node):
-                figures[f"drain of {node}, seconds"] = seconds_since(began)
+                figures[f"drain {number}, seconds"] = seconds_since(began)
                 load.await_successes()
             site.await_replicas()  # the model server waited for its volume on this node
         load.await_successes()
