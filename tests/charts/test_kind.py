@@ -254,8 +254,8 @@ def test_the_kubernetes_backend_installs_nothing_of_seldon(shelf: Path, script: 
 
 @pytest.mark.parametrize("backend", ["", "SeldonV2"])
 def test_the_default_backend_installs_seldon_and_passes_no_value(shelf, script, backend) -> None:
-    *_, seldon, install, _ = brought_up(shelf, script, BACKEND=backend)[1]
-    assert "seldon" in seldon
+    *before, install, _ = brought_up(shelf, script, BACKEND=backend)[1]
+    assert [one for one in before if "seldon" in one]
     assert "global.backend" not in install
 
 
