@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-4a980e72d78d
+  name: train-flights-late-81d119d000fb
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-4a980e72d78d
+  displayName: train-flights-late-81d119d000fb
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -959,7 +959,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.5
@@ -994,7 +994,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1032,7 +1032,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1069,7 +1069,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1121,7 +1121,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1162,7 +1162,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1201,7 +1201,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1239,7 +1239,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 4.0
               cpuRequest: 1.0
@@ -1281,7 +1281,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0-dev0
+            image: sluice-components:0.4.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25

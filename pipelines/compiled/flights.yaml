@@ -952,7 +952,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.5
@@ -988,7 +988,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1027,7 +1027,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1066,7 +1066,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1123,7 +1123,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1167,7 +1167,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1208,7 +1208,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1247,7 +1247,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 4.0
           cpuRequest: 1.0
@@ -1291,7 +1291,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0-dev0
+        image: sluice-components:0.4.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
