@@ -20,6 +20,8 @@ _COPY: Final = 0.999999
 """Correlation above which a numeric column counts as a copy of the target."""
 _NEARLY: Final = 0.98
 """Explained fraction of the target at which a feature is suspected of leakage."""
+_NEARLY_BY_SIGN: Final = 0.9
+"""Lower than `_NEARLY`, because two dates on the same day occur with any outcome."""
 _MANY_VALUES: Final = 40
 _MOST_TERMS: Final = 5
 _WORTH_A_TERM: Final = 2 / 3
@@ -159,6 +161,19 @@ def is_related(sample: Sample, target: ColumnProfile, flags: NDArray[np.bool_]) 
         truth = (truth.rank(pct=True) * 4).clip(upper=3) // 1
     counts = pd.crosstab(truth, flags)
     return bool(counts.size and chi2_contingency(counts).pvalue < _SIGNIFICANCE)
+
+
+def is_predicted_by_sign(
+    sample: Sample, target: ColumnProfile, numbers: "pd.Series[float]"
+) -> bool:
+    """Return whether the sign of a number predicts the class in nearly all rows that have both."""
+    known = _choose_rows(sample, target, ())
+    known = known[numbers.notna().to_numpy()[known]]
+    if len(known) < _LEAST_ROWS or target.distinct > _MANY_VALUES:
+        return False
+    signs = pd.factorize(np.sign(numbers.to_numpy()[known]))[0]
+    classes = pd.factorize(sample.read(target).iloc[known])[0]
+    return _measure_purity(signs, classes) >= _NEARLY_BY_SIGN
 
 
 def _hint_at_amounts(

@@ -16,6 +16,7 @@ from sluice_components.draft.giveaways import find_hints
 from sluice_components.draft.groups import suggest_group
 from sluice_components.draft.names import split_words
 from sluice_components.draft.objective import DraftedObjective, draft_objective
+from sluice_components.draft.outcome_dates import warn_of_outcome_dates
 from sluice_components.draft.owner import find_owner
 from sluice_components.draft.related import RelatedTables
 from sluice_components.draft.related_text import adjust_roles, tell_related, write_related
@@ -133,6 +134,7 @@ def draft_project(
     features = [role.column for role in roles if role.use in {Use.NUMBER, Use.CATEGORY}]
     hints = (
         *find_hints(sample, goal.column, features, owner),
+        *warn_of_outcome_dates(sample, goal.column, roles),
         *find_year_hint(roles, now),
         *warn_of_updates(sample, roles),
     )
@@ -287,7 +289,10 @@ def _write_features(
     if names[Use.ID]:
         yield f"entity: [{names[Use.ID]}]"
     if names[Use.TIME]:
-        yield f"time: {names[Use.TIME]}"
+        yield (
+            "# the time column must be known at prediction time, so the outcome must not set it\n"
+            f"time: {names[Use.TIME]}"
+        )
     lines = [*map(write_comment, hints), "features:"]
     if names[Use.NUMBER]:
         lines.append(f"  numeric: [{names[Use.NUMBER]}]")
@@ -368,7 +373,10 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
     for role in roles:
         if role.use is Use.TIME:
             held = "; the latest rows are held out" if _is_temporal(roles) else ""
-            yield f"{role.column.name}: the time column{', and a feature' * learns_time}{held}"
+            yield (
+                f"{role.column.name}: the time column{', and a feature' * learns_time}{held}; it"
+                " must be known at prediction time"
+            )
         elif role.use in {Use.ID, Use.KEY, Use.OWNER, Use.PERSONAL, Use.NONE}:
             yield f"{role.column.name}: " + _tell_use(role)
         if role.column.odd and role.use not in {Use.NONE, Use.PERSONAL}:
