@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 import tomllib
@@ -13,6 +14,7 @@ from packaging.requirements import Requirement
 from sluice_cli.main import app
 from support.compare import build_rows
 from support.house import ROOT
+from typer.main import get_command
 from typer.testing import CliRunner
 
 COMMAND = ("compare", "rows.csv", "--label", "y", "--stable", "old", "--time", "day")
@@ -72,12 +74,22 @@ def link_library(name: str, folder: Path) -> None:
             link_library(one.name, folder)
 
 
-@pytest.mark.slow
-def test_the_small_installation_compares_and_explains_other_commands(tmp_path):
+def run_small_installation(folder: Path, script: str, *words: str):
     settings = tomllib.loads((ROOT / "distribution/compare/pyproject.toml").read_text())
     for name in settings["tool"]["hatch"]["metadata"]["hooks"]["custom"]["only"]:
-        link_library(name, tmp_path)
-    folders = (tmp_path, *ROOT.glob("*/src"), *ROOT.glob("*/*/src"))
+        link_library(name, folder)
+    folders = (folder, *ROOT.glob("*/src"), *ROOT.glob("*/*/src"))
+    return subprocess.run(
+        [sys.executable, "-S", "-c", script, *words],
+        env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, folders))},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+@pytest.mark.slow
+def test_the_small_installation_compares_and_explains_other_commands(tmp_path):
     script = f"""
 import sluice
 from sluice_cli.main import app, main
@@ -85,13 +97,16 @@ assert sluice.compare("rows.csv", "old", "new", label="y").to_html()
 app({[*COMMAND, "--candidate", "bad"]}, standalone_mode=False)
 main()
 """
-    done = subprocess.run(
-        [sys.executable, "-S", "-c", script, "runs"],
-        env=os.environ | {"PYTHONPATH": os.pathsep.join(map(str, folders))},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+    done = run_small_installation(tmp_path, script, "runs")
     assert "Harm: " in done.stdout, done.stderr
     assert (done.returncode, "pip install ." in done.stderr) == (1, True)
     assert "Traceback" not in done.stderr
+
+
+@pytest.mark.slow
+def test_the_help_of_the_small_installation_separates_the_other_commands(tmp_path):
+    done = run_small_installation(tmp_path, "from sluice_cli.main import main; main()", "--help")
+    available, _, others = done.stdout.partition("\nCommands:\n")[2].partition("\n\n")
+    assert re.findall(r"^  (\w+)", available, re.MULTILINE) == ["compare"]
+    assert "`pip install .`" in others
+    assert get_command(app).commands.keys() - set(re.findall(r"\w+", others)) <= {"compare"}

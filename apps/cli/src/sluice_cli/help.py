@@ -1,6 +1,7 @@
 """The layout of `--help`, which starts with the commands and options that most users need."""
 
 from collections.abc import Mapping
+from importlib.util import find_spec
 from typing import Any
 
 TASKS = {
@@ -29,16 +30,34 @@ EVERYDAY_OPTIONS = {
 """The first options of commands that have many. Their other options are listed as advanced."""
 TARGET_OPTIONS = ("--home", "--kubeconfig", "--context", "--namespace")
 _OPTIONS, _ADVANCED, _TARGET = "Options", "Advanced options", "Local mode or a cluster"
+INSTALL_ALL = "run `pip install .` in a checkout to install all of Sluice"
+
+
+def is_compare_only() -> bool:
+    """Return whether this is the installation with only the libraries for `sluice compare`."""
+    return find_spec("kfp") is None
 
 
 def write_commands(commands: Mapping[str, Any], formatter: Any) -> None:
     """Write one section of top-level commands for each task."""
+    if is_compare_only():
+        _write_compare_only(commands, formatter)
+        return
     width = max(map(len, commands))
     for task, names in TASKS.items():
         with formatter.section(task):
             formatter.write_dl(
                 [(name.ljust(width), commands[name].short_help) for name in names.split()]
             )
+
+
+def _write_compare_only(commands: Mapping[str, Any], formatter: Any) -> None:
+    with formatter.section("Commands"):
+        formatter.write_dl([("compare", commands["compare"].short_help)])
+    with formatter.section("Commands that need the full installation"):
+        formatter.write_text(", ".join(sorted(commands.keys() - {"compare"})))
+    formatter.write_paragraph()
+    formatter.write_text(f"To use them, {INSTALL_ALL}.")
 
 
 def write_parameters(ctx: Any, formatter: Any) -> None:

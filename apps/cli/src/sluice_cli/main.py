@@ -5,7 +5,6 @@ import gc
 import sys
 from collections.abc import Sequence
 from copy import copy
-from importlib.util import find_spec
 from typing import Annotated
 
 import typer
@@ -48,6 +47,7 @@ from sluice_cli.commands import (
     verify,
 )
 from sluice_cli.group import Group, MainGroup
+from sluice_cli.help import INSTALL_ALL, is_compare_only
 
 app = typer.Typer(
     name="sluice",
@@ -137,10 +137,10 @@ def main() -> None:
 
         from sluice_cli.output import err_console  # noqa: PLC0415
 
-        if isinstance(error, ModuleNotFoundError) and not find_spec("kfp"):
+        if isinstance(error, ModuleNotFoundError) and is_compare_only():
             sys.exit(
                 f"sluice: this needs the library {error.name}, which the installation for `sluice"
-                " compare` omits; run `pip install .` in a checkout to install all of Sluice"
+                f" compare` omits; {INSTALL_ALL}"
             )
         if not isinstance(error, KNOWN_ERRORS):
             raise
