@@ -119,3 +119,14 @@ def test_a_rehearsal_logs_few_progress_lines(total, capsys):
     lines = assert_plain_log(capsys.readouterr().err)
     assert len(lines) == len(set(lines)) == min(total, LOG_LINES)
     assert lines[-1] == f"runs {total}/{total}"
+
+
+@pytest.mark.parametrize("width", [None, 14])
+@pytest.mark.parametrize("is_in_panel", [False, True])
+def test_a_table_has_no_trailing_spaces(width, is_in_panel):
+    table = output.render_table(("gate", "state"), [("errors", "ok"), ("a b c d e f", "")])
+    text = StringIO()
+    PlainConsole(file=text, width=width).print(TitledPanel("t", table) if is_in_panel else table)
+    lines = text.getvalue().splitlines()
+    assert lines == [line.rstrip() for line in lines]
+    assert lines[is_in_panel].index("state") == lines[is_in_panel + 1].index("ok")

@@ -5,7 +5,7 @@ Output to a pipe or file has no frames and splits no words, so that `grep` finds
 
 import json
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, redirect_stdout
 from typing import Any, Final
 
@@ -67,11 +67,21 @@ class PlainConsole(Console):
     def render(
         self, renderable: RenderableType, options: ConsoleOptions | None = None
     ) -> Iterable[Segment]:
-        for segment in super().render(renderable, options):
+        segments = super().render(renderable, options)
+        if isinstance(renderable, Table) and not self.is_terminal:
+            segments = _strip_lines(segments)
+        for segment in segments:
             if segment.control or segment.text.isprintable():
                 yield segment
             else:
                 yield Segment(escape_controls(segment.text), segment.style)
+
+
+def _strip_lines(segments: Iterable[Segment]) -> Iterator[Segment]:
+    """Remove the spaces with which a table pads the end of each line, and all styles."""
+    for line in Segment.split_lines(segments):
+        yield Segment("".join(segment.text for segment in line).rstrip(" "))
+        yield Segment.line()
 
 
 class TitledPanel:
