@@ -168,6 +168,23 @@ def test_a_table_of_predictions_leads_to_a_verdict(site, client, tmp_path):
     assert site.run()["phase"] == "NotRecommended"
 
 
+def test_the_id_column_can_have_another_name(site, client, tmp_path):
+    site.apply()
+    (path := tmp_path / "log.csv").write_text("booking,request_id,prediction\na,x,1\n")
+    words = ["log", "fraud", str(path), "--version=1", "--id-column=booking"]
+    done = CliRunner().invoke(app, [*words, "--home", str(site.home.root)])
+    assert done.output == "Logged 1 prediction\n"
+    path.write_text("Order ID,prediction\nb,0\n")
+    client.import_logs("fraud", path, version=1, id_column="order_id")
+    assert [row[0] for row in read_rows(site)] == ["a", "b"]
+
+
+def test_a_missing_id_column_is_reported_with_the_option(client, tmp_path):
+    (path := tmp_path / "log.csv").write_text("booking,prediction\na,1\n")
+    with raises(sluice.InvalidInputError, "MissingColumn", "request_id", "`id_column`"):
+        client.import_logs("fraud", path, version=1)
+
+
 def test_a_named_column_is_not_combined_with_those_of_another_version(site, client, tmp_path):
     site.apply()
     path, header = tmp_path / "log.csv", "request_id,prediction,score,new,new_score"

@@ -120,6 +120,7 @@ class Predictions(Outcomes):
         *,
         version: str | int = "",
         mirrored: bool = False,
+        id_column: str = "request_id",
         prediction: str = "",
         score: str = "",
         encoding: str | None = None,
@@ -133,6 +134,7 @@ class Predictions(Outcomes):
                 `row` and `user`.
             version: The version of the rows that name none.
             mirrored: Whether the rows without `mirrored` were discarded instead of being used.
+            id_column: The column with the request IDs.
             prediction: The column with the predictions.
             score: The column with the probabilities. If you name neither column, `prediction` and
                 `score` are read. Otherwise, only the named ones are read.
@@ -149,6 +151,7 @@ class Predictions(Outcomes):
             path=locate_table(path),
             version=str(version),
             mirrored=mirrored,
+            id_column=id_column,
             prediction=prediction,
             score=score,
             encoding=encoding,

@@ -168,7 +168,7 @@ def event(
 
 @app.command()
 @with_target_excluding()
-def log(
+def log(  # noqa: PLR0913 - one argument for each option
     target: Target,
     name: Annotated[str, typer.Argument(help="name of the deployment")],
     file: Annotated[
@@ -183,6 +183,9 @@ def log(
     mirrored: Annotated[
         bool, typer.Option("--mirrored", help="the predictions were not used, as in a shadow")
     ] = False,
+    id_column: Annotated[
+        str, typer.Option(metavar="COLUMN", help="column with the request IDs")
+    ] = "request_id",
     prediction: Annotated[
         str, typer.Option(metavar="COLUMN", help="column with the class or number")
     ] = "",
@@ -205,6 +208,7 @@ def log(
         path=file,
         version=version,
         mirrored=mirrored,
+        id_column=id_column,
         prediction=prediction,
         score=score,
         encoding=encoding,

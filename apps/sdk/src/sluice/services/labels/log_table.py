@@ -2,10 +2,10 @@
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
-from sluice_base.text import Text
+from sluice_base.text import Phrase, Text
 from sluice_client import LogStats
 from sluice_client.logger import BATCH_ROWS
 from sluice_core.text import format_count
@@ -33,6 +33,7 @@ class LogTable:
     path: str
     version: str = ""
     mirrored: bool = False
+    id_column: str = "request_id"
     prediction: str = ""
     score: str = ""
     """If either column is named, the other has no default, which may be another version's."""
@@ -91,11 +92,15 @@ def _read_logs(table: LogTable) -> list[_Log]:
     named = {key: column for key, column in options.items() if column}
     wanted = named or {key: key for key in options}
     columns = Columns(
-        required=("request_id", *named.values()),
+        required=(table.id_column, *named.values()),
         optional=(*named.values(), *options, "version", "mirrored", "row", "user"),
         number=table.prediction or "prediction",
+        id_hint=Text("name the ID column with {}", Phrase(cli="--id-column", python="`id_column`")),
     )
-    lines = read_rows(table.path, columns, table.encoding)
+    lines = [
+        replace(line, cells={**line.cells, "request_id": line.cells[table.id_column]})
+        for line in read_rows(table.path, columns, table.encoding)
+    ]
     filled = {one for one in {*options, *named.values()} if any(line.cells[one] for line in lines)}
     if not (outputs := {key: column for key, column in wanted.items() if column in filled}):
         raise LedgerError(
@@ -112,7 +117,7 @@ def _read_logs(table: LogTable) -> list[_Log]:
                 key,
             )
         )
-    check_long_ids(lines, "request_id")
+    check_long_ids(lines, table.id_column)
     logs = [_parse_log(line, table, outputs) for line in lines]
     _check_scores(logs)
     _check_row_numbers(logs)
@@ -162,7 +167,7 @@ def _parse_log(line: TableRow, table: LogTable, outputs: dict[str, str]) -> _Log
     if (score := parse_number((record.get("score") or "").replace(",", "."))) is not None:
         record["score"] = float(score)
     record |= {
-        "request_id": parse_id(line, "request_id"),
+        "request_id": parse_id(line, table.id_column),
         "row": parse_row(line),
         "user": parse_person(line, "user") or None,
         "mirrored": mirrored,

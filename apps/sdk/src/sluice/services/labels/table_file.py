@@ -56,6 +56,8 @@ class Columns:
     """The columns that may be empty. They may also be absent, unless they are required."""
     number: str = "label"
     """The column whose numbers may have thousands separators."""
+    id_hint: str = ""
+    """How to select another column as the ID, if that is possible."""
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -264,6 +266,8 @@ def _require_columns(
         if has_names
         else f"add a header line with these column names: {names}"
     )
+    if columns.id_hint and has_names and columns.required[0] in missing:
+        advice = Text("{}, or {}", columns.id_hint, advice)
     raise LedgerError(
         f"{file.name}: the header has no column {', '.join(missing)} (found"
         f" {', '.join(found)[:80]!r})",
