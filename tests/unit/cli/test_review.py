@@ -17,6 +17,7 @@ from support.cli.printed import assert_error, assert_line, find_numbers
 from support.file_size_limit import limit_file_size
 from support.ledger.review_rows import IDS, INPUTS, enqueue, fill, read_labels, review_row
 from support.ledger.rollout_reviews import predict, request
+from support.ledger.rows import truth
 from support.ledger.service import service, token_of
 from support.ledger.world import shared_postgres
 from support.messages import assert_message
@@ -181,6 +182,14 @@ def test_the_rows_of_a_rollout_keep_their_order_and_reveal_no_prediction(ledger,
     assert [one["predictions"] for one in tasks] == [[]] * 10
     review("import", "q.csv", "--by", "ann")
     assert "about 8 more labels" in review("list", "churn").stdout
+
+
+def test_the_queue_explains_why_it_lists_rows_with_uploaded_labels(ledger, review):
+    predict(ledger)
+    ledger.append_labels(truth(f"r{n}", "0") for n in range(200))
+    request(ledger)
+    for words in (("list", "churn"), ("export", "churn", "q.csv")):
+        assert "uploaded label" in " ".join(review(*words).stdout.split())
 
 
 @pytest.mark.integration

@@ -92,6 +92,10 @@ class RolloutRows(NamedTuple):
         parts = [f"the rollout of {name} needs about {labels} for {self.source}"]
         if self.waiting:
             parts.append("label them in order, because a skipped row counts as the worst case")
+            parts.append(
+                "rows that already have an uploaded label are included, because that label may be"
+                " provisional and omitting them would bias the sample"
+            )
         if len(self.waiting) < self.remaining:
             parts.append(f"further rows need more {'recorded ' * self.has_inputs}predictions")
         if not self.has_inputs:
