@@ -59,7 +59,7 @@ def set_condition(body, kind, status, reason, message):
         ({"samples": 81, "neededSamples": 100}, "81 of 100 requests in this step"),
         ({"samples": 62, "neededSamples": 223}, "62 of about 230 requests in this step"),
         ({"samples": 81}, "81 of at least 100 requests in this step"),
-        ({"samples": 400}, "needs more than 400 requests in this step"),
+        ({"samples": 400}, "400 requests in this step; needs more"),
         ({"samples": 0, "progress": 0}, "no requests in this step yet"),
         ({"samples": 81, "code": "DominantUser"}, "one user sends"),
     ],

@@ -148,7 +148,7 @@ class Forecaster:
             more["wait"] = wait = dict(self._waits[name])
             left = self._count_missing(name, self.status.step, 0)
             if left and self._is_counting(name):
-                wait["neededSamples"] = wait["samples"] + left
+                wait.setdefault("neededSamples", wait["samples"] + left)
             if name in self._silent:
                 wait["silentSince"] = format_timestamp(self._silent[name])
         return gate | more

@@ -9,7 +9,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import Verdict
 from sluice_judge.label import describe_mismatch
 from sluice_judge.pair_evidence import Concern
-from sluice_judge.pairs.assessment import assess
+from sluice_judge.pairs.assessment import assess, estimate_more_samples
 from sluice_judge.pairs.findings import list_pair_figures
 from sluice_kube.interface import Plain
 
@@ -93,8 +93,13 @@ def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
     }
     if code := _find_need(state):
         wait["code"] = code
-    if days := assess(test, evidence).more_days:
-        return wait | {"days": days}
+    found = assess(test, evidence)
+    if found.more_days:
+        return wait | {"days": found.more_days}
+    # Once the overall test has its proof, the gate waits for a segment or for `minSamples`.
+    is_proven = evidence.e_safe * test.alpha_safe >= 1
+    if found.more_labels and not (found.more_groups or code or is_proven):
+        wait["neededSamples"] = evidence.safe_samples + estimate_more_samples(test, evidence)
     keeps_evidence = evidence.paired or counts_users_once(state)
     began_earlier = keeps_evidence and any(one.analysis or one.pause for one in plan[: status.step])
     if not (began_earlier or test.maturity):  # or else the time in this step gives no rate

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
+import numpy as np
 import pytest
 from sluice.services.overview.attention import Inspection, Topic
 from sluice.services.rollouts.next_action import WAIT
@@ -12,10 +13,13 @@ from sluice.services.rollouts.summary import summarize_rollout
 from sluice.services.rollouts.view import build_view
 from sluice_core.api.status import GateArrivals
 from sluice_core.phase import Phase
+from sluice_judge.pairs.assessment import assess
 from sluice_operator.controller.arrivals import add_arrivals, find_rate, has_stopped
 from sluice_operator.simulation.behaviour import Behaviour
+from sluice_operator.simulation.pair_log import SimulatedPairs
 from support.console.rollouts import QUALITY, start
 from support.console.situations import SLO, create
+from support.local.paired import start_shadow
 from support.local.simulated import NAME
 
 START, HOUR = datetime(2026, 1, 1, tzinfo=UTC), timedelta(hours=1)
@@ -97,6 +101,25 @@ def test_a_gate_that_needs_more_labels_asks_for_them_unless_they_are_expected(tm
     assert summarize_rollout(snapshot).action is WAIT
     del snapshot.body["status"]["forecast"]  # as after a single upload
     assert summarize_rollout(snapshot).action.words == ("ledger", "label", "FILE")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("margin", ["0.002", "0.005"])
+def test_the_status_and_the_explanation_estimate_the_same_labels(tmp_path, margin):
+    rng = np.random.default_rng(1)
+    truth = rng.random(5000) < 0.5
+    upload = SimulatedPairs(
+        times=3 + np.arange(5000) // 1000,
+        predictions=np.where(truth ^ (rng.random((2, 5000)) < 0.05), "1", "0"),
+        confidences=np.full((2, 5000), 0.9),
+        labels=np.where(truth, "1", "0"),
+        delays=np.zeros(5000),
+    )
+    laptop = start_shadow(tmp_path, upload, [QUALITY | {"margin": margin}])
+    (gate,) = (one for one in advance(laptop, 5).body["status"]["gates"] if "wait" in one)
+    state, wait = laptop.status.gates["quality"], gate["wait"]
+    explained = assess(state.test, state.evidence).more_labels
+    assert 0.9 * explained < wait.get("neededSamples", 0) - wait["samples"] <= explained
 
 
 @pytest.mark.slow

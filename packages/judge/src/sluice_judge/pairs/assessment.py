@@ -105,6 +105,14 @@ def _assess_split(test: GateHypotheses, evidence: Evidence, periods: SplitPeriod
     return Assessment(more_days=lacking or 1, need=need)
 
 
+def estimate_more_samples(test: GateHypotheses, evidence: Evidence) -> int:
+    """Return the unrounded labels or positives in the `need` of a gate that has `more_labels`."""
+    assert evidence.paired
+    test, usable = get_overall_test(test, evidence), UsableTally.read(test, evidence.paired)
+    count = evidence.samples if usable.measure.only_positives else usable.sample.rows
+    return ceil(round(_estimate_growth(test, evidence, usable) * count, 6))
+
+
 def describe_coverage(test: GateHypotheses, evidence: Evidence) -> str:
     """Return the time and the groups to which a verdict applies, or "" without pairs."""
     if evidence.paired is None or not evidence.samples:

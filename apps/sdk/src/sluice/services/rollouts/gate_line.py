@@ -179,7 +179,7 @@ def _describe_count(gate: Fields, maturity: str) -> str:
         return f"{count:,} of about {-(-needed // step) * step:,} {unit}s in this step"
     if count < least:
         return f"{count:,} of {'' if needed else 'at least '}{least:,} {unit}s in this step"
-    return _describe_gap(gate) or f"needs more than {count:,} {unit}s in this step"
+    return _describe_gap(gate) or f"{format_count(count, unit)} in this step; needs more"
 
 
 def _describe_gap(gate: Fields) -> str:
