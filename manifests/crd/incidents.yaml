@@ -150,7 +150,7 @@ spec:
                 type: string
                 maxLength: 2048
               summary:
-                description: The change and its impact, as of when the severity was set or Decay was added.
+                description: The change and its impact, as of the last escalation or partial recovery.
                 type: string
                 maxLength: 512
               signals:

@@ -61,6 +61,14 @@ def test_the_summary_names_an_override_that_begins_with_another_alarm(model):
     assert "has overridden" in incident.status.summary
 
 
+def test_the_summary_drops_an_alarm_that_ends_before_another(model):
+    report(model, "Lapsed", override=OVERRIDE)
+    report(model, "Approved", override=OVERRIDE)
+    (incident,) = model.incidents
+    assert "no longer approved" not in incident.status.summary
+    assert "has overridden" in incident.status.summary
+
+
 def test_an_overturned_promotion_opens_an_incident_until_it_is_accepted(model):
     for follow_up, ending in (
         ({"overturned": "run `sluice rollout undo`"}, "Open"),

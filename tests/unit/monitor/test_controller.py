@@ -65,6 +65,27 @@ def test_drift_opens_one_incident_that_reports_what_changed(model):
 
 
 @pytest.mark.slow
+def test_the_summary_follows_the_columns_that_still_drift(model):
+    model.serve(3, age=1, spend=2)
+    first = model.incidents[0].status.summary
+    model.serve(2, age=1, spend=2)
+    assert model.incidents[0].status.summary == first
+    model.serve(10, spend=2)
+    status = model.incidents[0].status
+    assert [one.name for one in model.status.inputs if one.alarm] == ["spend"]
+    assert status.summary.startswith("spend ")
+    assert status.summary.endswith(": age")
+    assert first in {one.message for one in status.timeline}
+    model.serve(2, spend=2)
+    assert model.incidents[0].status == status
+    model.serve(4, age=1, spend=2)
+    assert model.endings == ["Open"]
+    relapse = model.incidents[0].status.summary
+    assert relapse.startswith("age ")
+    assert not relapse.endswith(": age")
+
+
+@pytest.mark.slow
 def test_an_incident_closes_after_the_drift_and_the_same_fault_opens_the_next(model):
     model.serve(4, age=1)
     model.serve(8)

@@ -21,6 +21,7 @@ from sluice_core.text import format_message
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.causes import ONSET, drop_ended, hide_known, list_causes, merge_causes
 from sluice_monitor.deployment import Deployment
+from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
 from sluice_monitor.further_decay import has_further_decay, list_unsettled
 from sluice_monitor.runbook import RUNBOOK, format_link
@@ -32,6 +33,10 @@ MAX_RELAPSE: Final = timedelta(days=8)
 """If an alarm recurs within this time, its incident needs twice that gap of quiet to close."""
 _CONSEQUENCES: Final = {Signal.ANSWER_DRIFT, Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE}
 """Signals that can follow a change of the inputs, sometimes weeks later."""
+_DRIFTS: Final = frozenset({Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT})
+_RECOVERED: Final = ". No longer in alarm: "
+_MAX_HEADLINE: Final = 400
+"""The characters of a summary that leave room for the names of what has recovered."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,7 +130,8 @@ def _follow(
         return _close(
             status, "Superseded", "A new incident was opened for a further change", seen.now
         )
-    return _close_if_quiet(_take_ends(_take_alarms(status, seen), seen), previous, seen)
+    status = _take_ends(_take_alarms(status, seen), seen)
+    return _close_if_quiet(_refresh_summary(status, seen.found), previous, seen)
 
 
 def _find_new_override(status: IncidentStatus, seen: Observation) -> Finding | None:
@@ -218,6 +224,36 @@ def _take_ends(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         if one.is_over and one.signal in status.signals and not _has_ended(status, one.signal)
     ]
     return _record(status, entries) if len(status.timeline) < MAX_ENTRIES // 2 else status
+
+
+def _refresh_summary(status: IncidentStatus, found: Assessment) -> IncidentStatus:
+    """Describe the current alarms whenever a column or a signal recovers or relapses.
+
+    The summary is a label of a metric, so it does not follow the figures of each check.
+    """
+    drift = (one for one in found.findings if one.signal in _DRIFTS & {*status.signals})
+    if not all(one.alarm or one.is_over for one in drift):
+        return status
+    alarms = [one for one in found.alarms if one.signal is not Signal.STALE]
+    headline, _, listed = status.summary.partition(_RECOVERED)
+    recovered = format_names(_list_recovered(status, found))
+    if recovered == listed or not (alarms or listed):
+        return status
+    if alarms:
+        shown = (alarms[0], *(one for one in alarms[1:] if one.signal is Signal.OVERRIDE))
+        headline = " Also: ".join(one.message for one in shown)
+    summary = headline[:_MAX_HEADLINE].rstrip(".") + _RECOVERED + recovered
+    summary = summary if recovered else headline
+    return IncidentStatus.model_validate(dict(status) | {"summary": format_message(summary)})
+
+
+def _list_recovered(status: IncidentStatus, found: Assessment) -> list[str]:
+    """Return the incident's columns that no longer drift, and its other signals that have ended."""
+    known = {one.name for one in status.evidence}
+    known |= {one.name for one in status.causes if one.signal in _DRIFTS}
+    drifting = {one.name for one in (*found.inputs, *found.answers) if one.alarm}
+    drifting |= {one.name for one in list_causes(found) if one.signal in _DRIFTS}
+    return [*sorted(known - drifting), *sorted(status.ended_signals - _DRIFTS)]
 
 
 def _end_replaced_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:

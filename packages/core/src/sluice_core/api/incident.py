@@ -96,7 +96,7 @@ class IncidentStatus(StatusModel):
     runbook: Annotated[str, Field(max_length=2048)] = ""
     """Link to the instructions for the first signal."""
     summary: Line = ""
-    """The change and its impact, as of when the severity was set or Decay was added."""
+    """The change and its impact, as of the last escalation or partial recovery."""
     signals: tuple[Word, ...] = Field(default=(), max_length=16)
     """All signals that raised an alarm in this incident."""
     signal_names: Line = ""
