@@ -23,7 +23,7 @@ SAFE_TILTS: FloatArray = 0.2 ** (1.0 - _STEPS)
 """Odds ratios of the safety alternatives to the hypothesis: [0.2, 1), evenly log-spaced."""
 BETS: FloatArray = np.linspace(0.01**0.5, 0.8**0.5, POINTS) ** 2
 """Stakes on the next pair, from 0.01 to 0.8. Even spacing of the square roots is nearly optimal for
-both rare (5%) and common (20%) disagreement. See `docs/internals/statistics.md`.
+both rare (5%) and common (20%) disagreement.
 """
 COARSE = 16
 """Number of alternatives per layer in a gate with many layers (classes, bins or boundaries)."""
