@@ -32,7 +32,8 @@ DNS_IP=10.96.0.10
 ADVERTISED_IP=$API_IP # where pods find the API server
 EVERYWHERE=0.0.0.0/0
 
-# With SLUICE_NODE_IPV6, pods and Services have only IPv6. A cluster keeps this until it is wiped.
+# With SLUICE_NODE_IPV6=true, pods and Services have only IPv6. A cluster keeps this until it is wiped.
+[ "${SLUICE_NODE_IPV6:-}" != false ] || SLUICE_NODE_IPV6=
 [ ! -e "$STATE/ipv6" ] || SLUICE_NODE_IPV6=true
 if [ -n "${SLUICE_NODE_IPV6:-}" ]; then
   ALL_PODS_CIDR=fd00:244::/64 SERVICE_CIDR=fd00:96::/112
