@@ -82,11 +82,6 @@ def tumour_project(folder: Path, **changes: Any) -> Project:
     return load_project(write_tumour_project(folder, **changes))
 
 
-def wine_project(folder: Path, **changes: Any) -> Project:
-    """Write the wine project and load it."""
-    return load_project(write_wine_project(folder, **changes))
-
-
 def _written(folder: Path, rows: pd.DataFrame, sections: dict[str, Any]) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     if "://" not in (path := sections["source"]["path"]):
