@@ -1,4 +1,4 @@
-"""Upgrade a running installation of commit e825806a during a canary, under load.
+"""Upgrade a running installation of commit e9cc3a21 during a canary, under load.
 
 `python tools/bench/stack/upgrade.py`
 
@@ -39,13 +39,13 @@ from support.stack.packages import Shelf  # type: ignore[import-not-found]
 from support.stack.rollout import Deployment  # type: ignore[import-not-found]
 from support.stack.training import BUCKET, Trainer  # type: ignore[import-not-found]
 
-COMMIT = "e825806a"
+COMMIT = "e9cc3a21"
 NAME = "upgraded"
 IMAGES = {
     "operator": ("operator", "operator.image"),
-    "ledger": ("ledger", "ledger.image"),
-    "serving": ("serving", "seldon.server.image"),
-    "mlflow": ("images/mlflow", "mlflow.image"),
+    "ledger": ("packages/ledger", "ledger.image"),
+    "serving": ("packages/serving", "seldon.server.image"),
+    "mlflow": ("tools/images/mlflow", "mlflow.image"),
     "components": ("components", "operator.monitor.image"),
 }
 """The folder of each image's Dockerfile in that commit, and the Helm value that selects it."""
