@@ -144,7 +144,7 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
     deployment = apply(stack, candidate)
     eventually(lambda: deployment.status().get("traffic", {}).get("observedWeight") == 50, 300, 1.0)
     before = deployment.await_phase("Progressing", candidate)
-    secrets = {name: stack.secret(name) for name in ("sluice-ledger", "sluice-object-store")}
+    credentials = read_credentials(stack)
     yield "the earlier images run", count_earlier_containers() > 0
     with stack.timed("upgrade"):
         stack.install(SETTINGS)
@@ -156,8 +156,7 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
     for one in stack.get("rolloutrun", f"{NAME}-{before['attempt']}")["status"]["decisions"]:
         print(one["at"], one["reason"], one.get("message", ""))
     yield "the same attempt continues", describe_attempt(after) == describe_attempt(before)
-    kept = all(data.items() <= stack.secret(name).items() for name, data in secrets.items())
-    yield "the credentials are kept", kept
+    yield "the credentials are kept", credentials <= read_credentials(stack)
     yield "the CLI approves the canary", run(stack, "rollout", "promote", NAME)
     promoted = deployment.await_phase("Healthy", candidate)
     yield "the canary is promoted", promoted["stable"]["name"] == before["candidate"]["name"]
@@ -176,6 +175,16 @@ def roll_back(stack: Stack, shelf: Shelf, users: Users) -> Iterator[tuple[str, b
         deployment.apply(uri)
         status = deployment.await_phase("RolledBack", uri)
     yield "a bad candidate is rolled back", status["stable"]["name"] == stable
+
+
+def read_credentials(stack: Stack) -> set[tuple[str, str, str]]:
+    """Return the tokens and passwords, without the ledger's lists of digests, which can grow."""
+    return {
+        (name, key, value)
+        for name in ("sluice-ledger", "sluice-object-store")
+        for key, value in stack.secret(name).items()
+        if not key.startswith("tokens")
+    }
 
 
 def read_verified(deployment: Deployment) -> dict[str, Any] | None:
