@@ -296,7 +296,8 @@ spec:
                             properties:
                               names:
                                 description: 'PredictionShift: classes or score deciles. FeatureDrift:
-                                  bins, as `field|bin`. LatencyExceedance: bucket boundaries in seconds.'
+                                  a field and its bin, separated by a vertical bar. LatencyExceedance:
+                                  bucket boundaries in seconds.'
                                 type: array
                                 items:
                                   type: string

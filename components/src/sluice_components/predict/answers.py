@@ -176,6 +176,6 @@ def _load_fastest(package: ModelPackage) -> BasePredictor:
 
 
 def _is_original_faster(package: ModelPackage) -> bool:
-    """XGBoost's own predictor is faster on many rows. See docs/internals/compilation.md."""
+    """XGBoost's own predictor is faster on many rows."""
     needed = package.read(REQUIREMENTS) if REQUIREMENTS in package.manifest.files else b""
     return b"xgboost" in needed and find_spec("xgboost") is not None

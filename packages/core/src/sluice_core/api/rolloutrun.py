@@ -64,8 +64,8 @@ class TableCounts(StatusModel):
     """Counts per class, bin or latency boundary in this attempt. All lists have equal length."""
 
     names: tuple[Word, ...] = Field(default=(), max_length=MAX_ROWS)
-    """PredictionShift: classes or score deciles. FeatureDrift: bins, as `field|bin`.
-    LatencyExceedance: bucket boundaries in seconds.
+    """PredictionShift: classes or score deciles. FeatureDrift: a field and its bin, separated by a
+    vertical bar. LatencyExceedance: bucket boundaries in seconds.
     """
     stable: tuple[Count, ...] = Field(default=(), max_length=MAX_ROWS)
     """Stable's counts."""

@@ -98,8 +98,10 @@ class AuditedModel:
         weight: Its percentage of requests.
         mirror: The percentage of requests that it got a copy of.
         approvers: The people whose approvals the operator counted.
+        decisions: Its approvals, rejections, revocations and overrides.
         requirements: The `name`, `met` and `message` of each requirement of its risk class. For a
             model that was promoted under a policy, they are those at its promotion.
+        training: Its training run, or None if the log does not have it.
         settings: The `outputs`, `fallback` and other feature sources that were in effect for it.
     """
 
@@ -123,9 +125,13 @@ class AuditedDeployment:
     """One deployment during a period in which its traffic did not change.
 
     Attributes:
+        owner: Its declared owner.
+        purpose: Its declared purpose.
+        risk_class: The risk class in its clearance, or else the declared one.
         since: When the traffic began. None if the log does not have the deployment.
         until: When it ended, or None if it has not.
         policy: The name of the GovernancePolicy, if there was one.
+        models: A `sluice.AuditedModel` for each revision.
     """
 
     namespace: str
