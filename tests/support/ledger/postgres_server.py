@@ -127,6 +127,11 @@ class PostgresServer:
             connection.execute(copy.encode())
         return self.url(name)
 
+    def drop(self, url: str) -> None:
+        """Delete a database, and close the connections that are still open."""
+        with psycopg.connect(self.dsn("postgres"), autocommit=True) as connection:
+            connection.execute(f'DROP DATABASE "{url.rpartition("/")[2]}" (FORCE)'.encode())
+
     def url(self, name: str) -> str:
         """The URL for `open_ledger`."""
         return f"postgresql+psycopg://{USER}@127.0.0.1:{self.port}/{name}"

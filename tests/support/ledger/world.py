@@ -93,6 +93,14 @@ def new_database() -> str:
 
 
 @contextmanager
+def _borrow_database() -> Iterator[str]:
+    """Each database takes 12 MB of memory, and the contract tests create hundreds."""
+    url = new_database()
+    yield url
+    shared_postgres().drop(url)
+
+
+@contextmanager
 def sqlite_world(folder: Path) -> Iterator[LedgerWorld]:
     path = folder / "ledger.db"
     clock = Hands()
@@ -103,18 +111,19 @@ def sqlite_world(folder: Path) -> Iterator[LedgerWorld]:
 
 @contextmanager
 def postgres_world(folder: Path) -> Iterator[LedgerWorld]:
-    url = new_database()
     clock = Hands()
-    yield LedgerWorld(
-        clock=clock, open=lambda: PostgresLedger(url, clock=clock), size=lambda: postgres_size(url)
-    )
+    with _borrow_database() as url:
+        yield LedgerWorld(
+            clock=clock,
+            open=lambda: PostgresLedger(url, clock=clock),
+            size=lambda: postgres_size(url),
+        )
 
 
 @contextmanager
 def service_world(folder: Path) -> Iterator[LedgerWorld]:
-    url = new_database()
     clock = Hands()
-    with service(url, folder, clock) as address:
+    with _borrow_database() as url, service(url, folder, clock) as address:
         yield LedgerWorld(clock=clock, open=address.ledger, size=lambda: postgres_size(url))
 
 
