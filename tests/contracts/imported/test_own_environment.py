@@ -1,5 +1,6 @@
 """An import with `python` keeps or reports what the model needs from its original surroundings."""
 
+import os
 import subprocess
 import sys
 
@@ -40,7 +41,7 @@ def import_pricer(tmp_path, monkeypatch):
         python = make_interpreter(tmp_path / "origin", 1)
         (tmp_path / "pricer.py").write_text(source)
         save = "import pickle, pricer; pickle.dump(pricer.Pricer(), open('model.pkl', 'wb'))"
-        subprocess.run([python, "-c", save], check=True)
+        subprocess.run([python, "-c", save], check=True, env=os.environ | {"PYTHONPATH": "."})
         return Import(tmp_path, tmp_path / "model.pkl", python=python, code="pricer.py")
 
     return import_pricer
