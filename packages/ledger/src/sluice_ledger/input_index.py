@@ -53,6 +53,7 @@ INSERT INTO input_label
 SELECT CAST({first} AS bigint), {second}, CAST({third} AS integer), {fourth}, {fifth}
 FROM {rows} WHERE true ON CONFLICT DO NOTHING RETURNING block
 """
+_LABELLED = "SELECT request_id, row_index FROM input_label WHERE block = :block"
 _DELETE_LABELS = """
 DELETE FROM input_label WHERE (block, request_id, row_index) IN (
     SELECT CAST({first} AS bigint), {second}, CAST({third} AS integer) FROM {rows}
@@ -147,7 +148,8 @@ class InputIndex:
         places = self.locate(keys)
         self._change_labels(_DELETE_LABELS, places, places)
         for number in {number for own in places.values() for number, _ in own}:
-            self._remove_rows(number, self.load(number), places)
+            block = self.load(number)
+            self._replace(number, take_rows(block, [key not in places for key in list_keys(block)]))
         return sum(map(len, places.values()))
 
     def find_subjects(self, digests: Collection[bytes]) -> list[tuple[bytes, str, int]]:
@@ -169,13 +171,15 @@ class InputIndex:
             )
         return found
 
-    def evict(self, number: int, block: InputBlock, keys: Collection[Key]) -> int:
-        """Delete some rows of a loaded block for the size limit, and return its new size."""
-        self._change_labels(
-            _DELETE_LABELS, keys, dict.fromkeys(keys, ((number, block.deployment),))
-        )
-        self._count(block.deployment, evicted=len(keys))
-        return self._remove_rows(number, block, keys)
+    def evict(self, number: int, block: InputBlock, mask: Sequence[bool]) -> int:
+        """Thin a loaded block to the rows that the mask selects, and return its new size."""
+        rest = take_rows(block, mask)
+        if labelled := self.execute(_LABELLED, {"block": number}):
+            gone = set(map(tuple, labelled)).difference(list_keys(rest))
+            places = dict.fromkeys(gone, ((number, block.deployment),))
+            self._change_labels(_DELETE_LABELS, gone, places)
+        self._count(block.deployment, evicted=mask.count(False))
+        return self._replace(number, rest)
 
     def delete(self, number: int) -> None:
         """Delete a block with its labels."""
@@ -188,8 +192,7 @@ class InputIndex:
         )
         self._count(deployment, labelled=-len(labels))
 
-    def _remove_rows(self, number: int, block: InputBlock, keys: Collection[Key]) -> int:
-        rest = take_rows(block, [key not in keys for key in list_keys(block)])
+    def _replace(self, number: int, rest: InputBlock) -> int:
         if not rest.requests:
             self.delete(number)
             return 0

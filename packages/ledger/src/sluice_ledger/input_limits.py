@@ -9,7 +9,7 @@ from typing import Final
 
 from pydantic import BaseModel
 
-from sluice_ledger.input_index import InputIndex, list_keys
+from sluice_ledger.input_index import InputIndex
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.own_documents import load_document, save_document
 from sluice_ledger.recorded_inputs import sample_rows
@@ -112,14 +112,12 @@ class _Trimmer:
     def _thin(self, number: int, size: int) -> int:
         """Apply the rate to a block, and return its new size."""
         block = self._index.load(number)
-        kept = {
-            (request, row)
-            for request, _, rows in block.requests
+        mask: list[bool] = []
+        for request, _, rows in block.requests:
             # The prefix makes this sample independent of that of `sampleRate`.
-            for row in sample_rows(f"thin:{request}", rows, self._state.rate)
-        }
-        gone = set(list_keys(block)) - kept
-        rest = self._index.evict(number, block, gone) if gone else size
+            kept = set(sample_rows(f"thin:{request}", rows, self._state.rate))
+            mask += [row in kept for row in rows]
+        rest = size if all(mask) else self._index.evict(number, block, mask)
         self._state.swept = number
         self._size += rest - size
         self._parsed += size
