@@ -86,8 +86,10 @@ def test_runs_are_listed_newest_first_with_their_outcome(workspace, runs):
     assert runs[0]["rows"] == {"training": 600, "holdout": 400}
     told = sluice("runs", "-w", workspace).stdout.splitlines()
     assert f"{NAME}/2" in told[1]
-    assert "brier <= 0.01: 0." in told[2]
+    assert "no" in told[2].split()
     assert "roc_auc 0." in told[3]
+    assert told[4].startswith(runs[1]["run"][:8])
+    assert "brier <= 0.01: 0." in told[4]
 
 
 def test_trials_belong_to_their_run_and_do_not_displace_other_runs(workspace, runs, monkeypatch):

@@ -43,6 +43,9 @@ def list_runs(registry: Registry, most: int, output: Output) -> None:
         table.add_row(*map(escape, cells))
     empty = f"no training runs yet; run {format_hint(registry.target, 'train')}"
     console.print(table if runs else escape(empty))
+    for run in runs:
+        if run.refusals and not run.accepted:
+            console.print(escape(f"{run.id[:SHORT_ID]} was not accepted: {run.refusals}"))
 
 
 def list_trials(registry: Registry, named: str, most: int, output: Output) -> None:

@@ -57,9 +57,9 @@ class TrainingRun:
 
     @property
     def outcome(self) -> str:
-        """Whether the model was accepted, or why not."""
+        """Whether the model was accepted."""
         if not self.accepted:
-            return f"no: {self.refusals}" if self.refusals else "no"
+            return "no"
         return "yes" if self.version else "yes, but it was not registered"
 
 
