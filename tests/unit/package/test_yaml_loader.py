@@ -57,3 +57,23 @@ def test_the_limits_are_above_the_widest_tables() -> None:
     (read,) = load_yaml_documents(f"schema:\n{columns}")
     assert len(read["schema"]) == 3000
     assert len(columns) < USER_FILE_LIMITS.characters / 10
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "spec:\n  model: {uri: a}\n  model: {uri: b}\n",
+        "gates:\n- model: 1\n  'model': 2\n",
+        "--- {a: 1}\n--- {model: 1,\n  model: 2}\n",
+    ],
+    ids=["nested", "in a list", "second document"],
+)
+def test_a_repeated_key_is_rejected_with_both_lines(text) -> None:
+    with pytest.raises(yaml.MarkedYAMLError, match="'model' is already set on line 2") as error:
+        load_yaml_documents(text)
+    assert error.value.problem_mark.line + 1 == 3
+
+
+def test_a_key_may_override_a_merged_one() -> None:
+    (read,) = load_yaml_documents("a: &a {x: 1, y: 1}\nb: &b {<<: *a, x: 2}\nc: {<<: *b, y: 3}")
+    assert (read["b"], read["c"]) == ({"x": 2, "y": 1}, {"x": 2, "y": 3})

@@ -4,6 +4,7 @@ A few lines of YAML can expand to more values than fit in memory (nested aliases
 value, or to a tree too deep to traverse. The limits are checked before any value is constructed.
 """
 
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -11,6 +12,7 @@ import yaml
 
 MAX_DEPTH: Final = 100
 """Maximum nesting depth of lists and mappings."""
+_MERGE_KEY: Final = "<<"
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -41,13 +43,40 @@ def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tup
     """Return every document in the text as plain Python values.
 
     Raises:
-        yaml.YAMLError: The text is not valid YAML or exceeds a limit.
+        yaml.YAMLError: The text is not valid YAML, repeats a key or exceeds a limit.
     """
     check_yaml_limits(text, limits)
     try:
-        return tuple(yaml.load_all(text, _Loader))
+        return tuple(_construct_documents(text))
     except (ValueError, OverflowError) as error:  # invalid dates and numbers
         raise YamlLimitError(f"invalid value: {error}", code="InvalidYamlValue") from error
+
+
+def _construct_documents(text: str) -> Iterator[Any]:
+    loader = _Loader(text)
+    while loader.check_node():
+        pending = [root := loader.get_node()]
+        while pending:
+            if isinstance(node := pending.pop(), yaml.MappingNode):
+                _reject_repeated_keys(node)
+                pending += (value for _, value in node.value)
+            elif isinstance(node, yaml.SequenceNode):
+                pending += node.value
+        yield loader.construct_document(root)
+
+
+def _reject_repeated_keys(mapping: yaml.MappingNode) -> None:
+    """Raise an error for a key that appears twice, of which PyYAML would keep the last value."""
+    seen: dict[tuple[str, str], yaml.Node] = {}
+    for key, _ in mapping.value:
+        if not isinstance(key, yaml.ScalarNode) or key.value == _MERGE_KEY:
+            continue
+        if (first := seen.setdefault((key.tag, key.value), key)) is not key:
+            raise yaml.MarkedYAMLError(
+                problem=f"the key {key.value!r} is already set on line"
+                f" {first.start_mark.line + 1}; keep only one",
+                problem_mark=key.start_mark,
+            )
 
 
 def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:
