@@ -151,3 +151,24 @@ def test_a_failed_takeover_keeps_the_gateway_and_another_port_replaces_it(nothin
     laptop.up()
     assert not is_alive(envoy)
     assert laptop.ask("nobody").status_code == httpx.codes.NOT_FOUND
+
+
+def test_a_restart_does_not_serve_a_package_that_has_replaced_stable(nothing_up):
+    laptop = nothing_up
+    laptop.up()
+    laptop.serve_first()
+    path, digest = laptop.folder / "packages" / "1", laptop.ask().json()["parameters"]["digest"]
+    laptop.sluice("down")
+    original = path.rename(laptop.folder / "original")
+    laptop.package(knows_rare=False).rename(path)
+
+    started = laptop.run(*laptop.up_words())
+    assert started.code == 0
+    assert f"this revision served {digest[:19]}" in started.err
+    laptop.until(lambda seen: digest[:19] in json.dumps(seen["conditions"]) and not seen["ready"])
+    assert not laptop.ask().is_success
+
+    path.rename(laptop.folder / "replacement")
+    original.rename(path)
+    eventually(lambda: laptop.ask().is_success, START_SECONDS)
+    assert laptop.ask().json()["parameters"]["digest"] == digest

@@ -459,6 +459,22 @@ def test_apply_replaces_the_spec_and_keeps_the_metadata_of_others(cluster, tmp_p
     assert not (tmp_path / ".sluice").exists()
 
 
+@pytest.mark.parametrize(
+    ("model", "is_replaceable"),
+    [
+        ({"uri": "s3://models/churn"}, True),
+        ({"uri": "s3://models/churn", "digest": "sha256:" + "a" * 64}, False),
+        ({"uri": "models:/churn/1"}, False),
+    ],
+)
+def test_apply_warns_about_files_that_can_be_replaced(cluster, tmp_path, model, is_replaceable):
+    document = yaml.safe_load(MANIFEST)
+    document["spec"]["model"] = model
+    (tmp_path / "all.yaml").write_text(f"{yaml.safe_dump(document)}---\n{TEMPLATE}")
+    said = succeed(cluster, "apply -f all.yaml -n shop").stderr
+    assert ("set spec.model.digest" in said) == is_replaceable
+
+
 def test_apply_refuses_a_missing_template_and_another_namespace(cluster, tmp_path):
     (tmp_path / "a.yaml").write_text(MANIFEST)
     (tmp_path / "b.yaml").write_text(TEMPLATE.replace("house}", "house, namespace: prod}"))

@@ -54,6 +54,8 @@ KINDS = (
 )
 PENDING_AUDIT = "audit-pending"
 """The folder of events that commands could not add to the audit log yet."""
+DIGESTS = "digests"
+"""The folder with the digest of each revision's package; see `package_digests`."""
 RETENTION = "retention-days"
 """The file with the ledger's retention period. Without it, predictions are never deleted."""
 MAX_RETENTION_DAYS = 3650
@@ -61,7 +63,7 @@ KNOWN_FILES = (
     *("audit", "secrets"),
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
-    *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION),
+    *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION, DIGESTS),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100

@@ -55,6 +55,7 @@ from sluice_operator.local_mode.gateway_sync import GatewaySync
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.local_mode.migration import migrate
+from sluice_operator.local_mode.package_digests import require_same_package
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.streams.local import LocalStreams
@@ -126,7 +127,8 @@ def serve(
             host=host,
             is_lasting=is_lasting,
         )
-        runtime, resolve = ServingRuntime(python=find_serving_python()), build_resolver(uri)
+        runtime = ServingRuntime(python=find_serving_python())
+        resolve = require_same_package(build_resolver(uri), home)
         if store:  # another store may be shared, so only `sluice features fill` writes to it
             resolve = fill_on_resolve(resolve, store, workspace)
         with (

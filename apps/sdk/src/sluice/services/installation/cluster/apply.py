@@ -11,6 +11,7 @@ from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import ModelDeployment, TemplateKind
 from sluice_core.api.validation.governance import GovernanceObject
 from sluice_core.errors import SpecError
+from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, name_of, namespace_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.home import TEMPLATES
@@ -64,7 +65,18 @@ def apply_documents(
         problem = describe_single_replica(one.spec.model_dump(mode="json", by_alias=True))
         if problem and read_needed_replicas(objects.api, objects.namespace) > 1:
             warn(f"{one.metadata.name}: {problem}")
+        _warn_if_replaceable(one)
     return target
+
+
+def _warn_if_replaceable(deployment: ModelDeployment) -> None:
+    model = deployment.spec.model
+    if not (model.digest or model.server or model.uri.startswith(REGISTRY_PREFIX)):
+        warn(
+            f"{deployment.metadata.name}: if the files at spec.model.uri are overwritten, a"
+            " restarted server loads them without a rollout; to prevent that, set spec.model.digest"
+            " to the digest in the package's manifest.json"
+        )
 
 
 def _store(objects: ClusterObjects, document: _Document) -> None:
