@@ -1,6 +1,7 @@
 """Backtests with real models, servers, monitor and ledger. The tests run in this order."""
 
 import json
+import shutil
 import sqlite3
 import time
 from contextlib import closing
@@ -14,13 +15,16 @@ from sklearn.metrics import accuracy_score
 from sluice.services.approvals.backtests import describe_backtests
 from sluice.services.approvals.sheet import Sheet
 from sluice.services.backtest.submissions import read_submissions
+from sluice.services.backtest.worker import carry_out
 from sluice.services.ci.backtest import add_backtest
 from sluice.services.ci.report import CheckReport, format_report
+from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import open_rollouts
 from sluice_cli.main import app
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.retraining.launcher import Request
 from support.console.client import open_console
 from support.eventually import eventually
 from support.file_size_limit import limit_file_size
@@ -180,3 +184,46 @@ def test_the_monitor_backtests_on_recorded_traffic_and_no_new_label_is_needed(si
     assert "proved in a backtest" in rollout.explain().summary
     assert rollout.replay()
     assert client.backtest("risk", model=site.worse, recorded=True).anchor == "models:/risk/1"
+
+
+def store_package(site, uri, name):
+    """Overwrite a folder with a registered package, and return the folder's URI."""
+    shutil.rmtree(folder := site.folder / name, ignore_errors=True)
+    with (
+        open_registry(site.target, site.folder / "build", None) as registry,
+        registry.open_package(uri) as package,
+    ):
+        return shutil.copytree(package.folder, folder).as_uri()
+
+
+def test_a_package_that_replaces_stable_or_the_anchor_is_not_scored(site, monkeypatch):
+    client, rows, objects = site.client, draw(6), open_rollouts(site.target)
+    body = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}
+
+    def apply(uri):
+        spec = build_policy() | {"model": {"uri": uri}}
+        return client.apply(body | {"metadata": {"name": "paths"}, "spec": spec})[0]
+
+    apply(anchor := store_package(site, "models:/risk/1", "anchor")).wait()
+    rollout = apply(store_package(site, site.equal.uri, "stable"))
+    eventually(lambda: rollout.status().phase in {"Shadowing", "Progressing"}, within=120)
+    rollout.promote(full=True)
+    rollout.wait()
+    assert client.backtest("paths", rows, model=site.worse).anchor == anchor
+
+    store_package(site, site.worse.uri, "anchor")
+    result = client.backtest("paths", draw(7), model="models:/risk/1")
+    assert "was expected" in str(result.to_dict())
+
+    store_package(site, site.worse.uri, "stable")
+    with pytest.raises(sluice.errors.SluiceError, match="was expected"):
+        client.predict_batch("paths", rows[["a", "b"]])
+    with pytest.raises(sluice.errors.SluiceError, match="was expected"):
+        client.backtest("paths", rows, model=site.equal)
+
+    stored = objects.find("paths")
+    status = stored["status"] | {"candidate": {"name": "paths-new", "uri": site.equal.uri}}
+    monkeypatch.setenv("SLUICE_LEDGER_URL", f"sqlite:///{site.target.home / 'ledger.db'}")
+    given = SimpleNamespace(workspace=site.folder / "build", project=None)
+    request = Request(backtest=json.dumps(stored | {"status": status}))
+    assert "was expected" in carry_out(given, request).message

@@ -2,9 +2,10 @@
 
 import logging
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -33,8 +34,12 @@ _REQUEST_METRICS: Final = frozenset({"ErrorRate", "LatencyExceedance", "Rejectio
 _log = logging.getLogger(__name__)
 
 
-def choose_stable(deployment: Object) -> ModelChoice:
+def choose_stable(deployment: Object, digests: Mapping[str, str] | None = None) -> ModelChoice:
     """Return the stable revision of a ModelDeployment.
+
+    Args:
+        deployment: The stored object.
+        digests: The required digests of the revisions whose status has none, by name.
 
     Raises:
         UnknownModelError: The deployment has no stable revision yet.
@@ -55,26 +60,28 @@ def choose_stable(deployment: Object) -> ModelChoice:
     anchor = _find_anchor(deployment) if tried else None
     waiting = (one for one in status.get("gates", ()) if "wait" in one and not one.get("samples"))
     idle = (one["name"] for one in waiting if one["metric"] in _REQUEST_METRICS)
-    return choose_revision(stable, status).model_copy(
+    choose = partial(choose_revision, status=status, digests=digests)
+    return choose(stable).model_copy(
         update={
             "deployment": name,
             "namespace": namespace_of(deployment),
-            "candidate": choose_revision(tried, status) if tried else None,
-            "anchor": choose_revision(anchor, status) if anchor else None,
+            "candidate": choose(tried) if tried else None,
+            "anchor": choose(anchor) if anchor else None,
             "mirror_percent": percent,
             "idle_gates": tuple(idle) if status.get("candidate") else (),
         }
     )
 
 
-def choose_revision(revision: Object, status: Object) -> ModelChoice:
+def choose_revision(
+    revision: Object, status: Object, digests: Mapping[str, str] | None = None
+) -> ModelChoice:
     """Return the model that a revision in a deployment's status serves."""
     # a revision created before aliases were tracked may name an alias that has since moved
     name, pinned = revision["name"], (status.get("registry") or {}).get("pinned", ())
     served = (one.get("uri") or one["source"] for one in pinned if one["name"] == name)
-    return ModelChoice(
-        uri=next(served, revision["uri"]), digest=revision.get("digest", ""), revision=name
-    )
+    digest = revision.get("digest") or (digests or {}).get(name, "")
+    return ModelChoice(uri=next(served, revision["uri"]), digest=digest, revision=name)
 
 
 def _find_anchor(deployment: Object) -> Object | None:

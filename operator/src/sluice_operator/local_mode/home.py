@@ -123,6 +123,11 @@ class Home:
         for name in ("objects", "spool", "logs"):
             (self.root / name).mkdir(exist_ok=True)
 
+    def read_digests(self) -> dict[str, str]:
+        """Return the digest of the package that each revision without one in its spec served."""
+        files = (self.root / DIGESTS).glob("[!.]*")
+        return {file.name: file.read_text(errors="replace") for file in files}
+
     def read_retention(self) -> timedelta | None:
         """Return how long the ledger keeps predictions, or None if there is no limit.
 

@@ -34,7 +34,7 @@ def require_same_package(resolve: Resolve, home: Home) -> Resolve:
         except PackageError:  # the model server reports it
             return folder
         file = home.root / DIGESTS / revision.name
-        recorded = file.read_text() if file.exists() else ""
+        recorded = file.read_text(errors="replace") if file.exists() else ""
         if found == recorded:
             return folder
         if recorded and _must_keep_package(home, revision.name):
@@ -43,7 +43,8 @@ def require_same_package(resolve: Resolve, home: Home) -> Resolve:
                 f" revision served {recorded[:19]}",
                 hint=Text(
                     "restore that package, or check the {--workspace} of {sluice up}. To roll out"
-                    " the new package, set spec.model.digest to {}",
+                    " the new package, set spec.model.digest to {}; without a stable model to"
+                    " compare with, it then needs {sluice rollout promote --full}",
                     found,
                 ),
                 code="PackageReplaced",

@@ -86,3 +86,9 @@ def test_a_damaged_deployment_keeps_its_package(laptop, packages):
     laptop.home.objects.path(MODEL_DEPLOYMENT, (NAMESPACE, NAME)).write_text("{")
     assert_refused(laptop, "v1", packages[1])
     load(laptop, "v1", packages[0])
+
+
+def test_a_damaged_record_refuses_only_its_revision(laptop, packages):
+    (laptop.home.root / DIGESTS / revision_name("v1")).write_bytes(b"\xff\xfe")
+    assert_refused(laptop, "v1", packages[0])
+    assert laptop.home.read_digests().keys() == {revision_name("v1")}

@@ -57,7 +57,12 @@ def backtest_here(
         open_ledger(installation, body) as ledger,
     ):
         place = Place(
-            body=body, spec=spec, registry=registry.uri, ledger=ledger, actor=find_actor(target)
+            body=body,
+            spec=spec,
+            registry=registry.uri,
+            ledger=ledger,
+            actor=find_actor(target),
+            digests=installation.read_digests(),
         )
         choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
         options = replace(options, project=options.project or _find_project(spec, stable))

@@ -71,6 +71,8 @@ class Place:
     registry: str
     ledger: Ledger
     actor: str
+    digests: Mapping[str, str] = field(default_factory=dict)
+    """See `Installation.read_digests`."""
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
 
@@ -85,7 +87,8 @@ def run_backtest(
         SpecError: There are no rows, or the gates cannot compare the models.
     """
     with ExitStack() as stack:
-        old, stable = stack.enter_context(open_model(choose_stable(place.body), place.registry))
+        served = choose_stable(place.body, place.digests)
+        old, stable = stack.enter_context(open_model(served, place.registry))
         new, candidate = stack.enter_context(open_model(model, registry or place.registry))
         trial = Trial(
             spec=place.spec,
@@ -97,7 +100,7 @@ def run_backtest(
             namespace=namespace_of(place.body),
         ).complete(_compare(place.spec, stable, candidate))
         _check_trial(trial)
-        anchor, problem = _open_anchor(trial.status.anchor, place.registry, stack)
+        anchor, problem = _open_anchor(trial.status.anchor, place, stack)
         options = _apply_step(options, place.spec)
         job = BacktestJob(
             stable=stable,
@@ -163,13 +166,15 @@ def _check_trial(trial: Trial) -> None:
 
 
 def _open_anchor(
-    anchor: Revision | None, registry: str, stack: ExitStack
+    anchor: Revision | None, place: Place, stack: ExitStack
 ) -> tuple[ModelPackage | None, str]:
     if anchor is None:
         return None, ""
     try:
-        choice = ModelChoice(uri=anchor.uri, digest=anchor.digest)
-        return stack.enter_context(open_model(choice, registry))[1], ""
+        choice = ModelChoice(
+            uri=anchor.uri, digest=anchor.digest or place.digests.get(anchor.name, "")
+        )
+        return stack.enter_context(open_model(choice, place.registry))[1], ""
     except (ComponentError, PackageError) as error:
         return None, str(error)
 
