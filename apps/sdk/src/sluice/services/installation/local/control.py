@@ -12,13 +12,10 @@ from pathlib import Path
 from threading import Lock, Thread
 
 from sluice_base.environment import read_user_variables
-from sluice_base.errors import CODE_MARK, CodedError
-from sluice_base.text import get_text
-from sluice_core.api.server import is_server_uri
+from sluice_base.errors import CODE_MARK
 from sluice_core.errors import SpecError
 from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
-from sluice_core.types import Revision
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool, is_free
@@ -57,7 +54,10 @@ def start(
 
     home = Home(root=folder)
     log = _prepare_log(home)
-    _warn_about_stable_packages(home, workspace)
+    if home.deployments():
+        from sluice.services.installation.local import stable_packages  # noqa: PLC0415 - as above
+
+        stable_packages.warn_if_unavailable(home, workspace)
     metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
     with log.open("ab") as sink:
         begin = sink.tell()
@@ -88,24 +88,6 @@ def start(
             if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
                 warn(f"{name_of(body)}: " + parse_stored(one["message"]))
     return endpoint
-
-
-def _warn_about_stable_packages(home: Home, workspace: Path) -> None:
-    """Name each stable model that cannot start, because its package is missing or replaced."""
-    statuses = (body.get("status") or {} for body in home.objects.list(MODEL_DEPLOYMENT))
-    if not (revisions := [one["stable"] for one in statuses if one.get("stable")]):
-        return
-    from sluice_operator.local_mode.package_digests import require_same_package  # noqa: PLC0415
-
-    from sluice.services.installation import model_registry  # noqa: PLC0415 - slow to import
-
-    resolve = model_registry.build_resolver(model_registry.tracking_uri(workspace))
-    for one in (one for one in revisions if not is_server_uri(one["uri"])):
-        revision = Revision(name=one["name"], uri=one["uri"], digest=one.get("digest", ""))
-        try:
-            require_same_package(resolve, home)(revision)
-        except (CodedError, OSError) as error:
-            warn("a stable model cannot be served: " + get_text(error))
 
 
 def ensure_running(folder: Path, workspace: Path, port: int | None = None) -> Endpoint:
