@@ -1,6 +1,7 @@
 """Connections to a real broker: TLS, SASL, and each way in which they fail."""
 
 import socket
+import time
 
 import pytest
 from confluent_kafka import Producer
@@ -137,3 +138,10 @@ def test_oauth_refusal_of_the_issuer_or_the_broker_is_reported(broker, topic, oa
     error = fail(connect(broker, "SASL_SSL", oauth | {f"SLUICE_KAFKA_{name}": "hunter2"}), topic)
     assert error.code == "KafkaAuthentication"
     assert "hunter2" not in str(error)
+
+
+def test_a_refusal_of_the_issuer_before_the_first_request_is_reported(broker, topic, oauth):
+    wrong = {"SLUICE_KAFKA_PASSWORD": "hunter2", "SLUICE_KAFKA_TIMEOUT": "3"}
+    cluster = connect(broker, "SASL_SSL", oauth | wrong)
+    time.sleep(1)  # the client asks for its token at once, and reports the refusal only once
+    assert fail(cluster, topic).code == "KafkaAuthentication"

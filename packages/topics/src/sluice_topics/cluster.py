@@ -92,6 +92,7 @@ class Cluster:
         self.brokers = brokers
         self._timeout = read_timeout(environment)
         self._errors: list[KafkaError] = []
+        self._is_new = True
         settings = build_client_settings(brokers, environment) | {"error_cb": self._errors.append}
         try:
             self._admin = AdminClient(settings)
@@ -150,8 +151,11 @@ class Cluster:
         return {key.partition: self._wait(one, topic).offset for key, one in pending.items()}
 
     def _forget_errors(self) -> None:
+        """Drop old errors. A new client keeps its token's refusal, which is reported only once."""
         self._admin.poll(0)
-        self._errors.clear()
+        kept = self._errors if self._is_new else ()
+        self._errors[:] = [one for one in kept if one.name() == "_AUTHENTICATION"]
+        self._is_new = False
 
     def _wait(self, pending: Future[Any], topic: str) -> Any:
         """Wait for a result, but not for the timeout if the connection was refused."""
