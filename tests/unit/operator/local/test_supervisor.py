@@ -1,10 +1,13 @@
 import os
 import signal
+import subprocess
+import sys
 import threading
 from pathlib import Path
 
 import pytest
 from sluice_core.local.cpu_usage import CpuActivity
+from sluice_core.local.pid_file import read_pid_file
 from sluice_core.local.process import Process
 from sluice_operator.backend.local.supervisor import (
     MISSES_HUNG,
@@ -171,6 +174,34 @@ def test_a_program_that_cannot_be_started_is_a_crash_with_a_reason(tmp_path):
     supervisor.stop()
     supervisor.join()
     assert "/no/such/program: No such file or directory" in supervisor.state.last_end
+
+
+SLOW_EXIT = """
+import atexit, sys, time
+atexit.register(time.sleep, 0.5)  # runs last, so other threads see the earlier clean-up
+from pathlib import Path
+from types import SimpleNamespace
+from sluice_core.local.process import Process
+from sluice_operator.backend.local.supervisor import Health, Supervisor
+
+program = SimpleNamespace(
+    launch=lambda: Process(("/bin/sleep", "60"), Path("log"), Path("pid")),
+    health=lambda: Health(ready=True),
+)
+supervisor = Supervisor("lasting", program, lambda: None)
+supervisor.start()
+while not supervisor.state.ready:
+    time.sleep(0.01)
+sys.exit(3)
+"""
+
+
+def test_a_lasting_program_survives_a_controller_that_exits_with_an_error(tmp_path):
+    controller = subprocess.run([sys.executable, "-c", SLOW_EXIT], cwd=tmp_path, check=False)
+    assert controller.returncode == 3
+    survivor = read_pid_file(tmp_path / "pid")
+    assert survivor is not None
+    os.kill(survivor, signal.SIGKILL)
 
 
 def _state(pid: int) -> str:

@@ -183,8 +183,9 @@ class Supervisor:
         self._changed = changed
         self._state = ProgramState()
         self._wake_fd, self._stop_fd = os.pipe()
-        weakref.finalize(self, os.close, self._wake_fd)
-        weakref.finalize(self, os.close, self._stop_fd)
+        for descriptor in (self._wake_fd, self._stop_fd):
+            # A pipe that closed at exit would wake the thread, which would stop a lasting program.
+            weakref.finalize(self, os.close, descriptor).atexit = False
         self._thread = threading.Thread(target=self._run, name=f"keep-{name}", daemon=True)
 
     @property
