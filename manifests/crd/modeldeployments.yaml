@@ -3987,7 +3987,7 @@ spec:
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               identities:
-                description: The first `model.identity` of each revision, as `REVISION=VERSION#DIGEST`.
+                description: The first `model.identity` or package of each revision, as `REVISION=VERSION#DIGEST`.
                 type: array
                 items:
                   type: string

@@ -81,6 +81,14 @@ groups:
           summary: The stream of {{ $labels.namespace }}/{{ $labels.deployment }} is behind, or is not being consumed
           description: Results, labels or events are delayed. See the ModelDeployment's StreamLagging condition for the cause.
           runbook_url: docs/operations/runbook.md#sluicestreamlagging
+      - alert: SluicePackageReplaced
+        expr: max by (namespace, deployment) (last_over_time(sluice_deployment_package_replaced[3m])) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A server of {{ $labels.namespace }}/{{ $labels.deployment }} has loaded a model without a rollout
+          description: The files at its URI were overwritten. See the ModelDeployment's ModelUnchanged condition for both digests.
+          runbook_url: docs/operations/runbook.md#sluicepackagereplaced
       - alert: SluiceLabelsLate
         expr: max by (namespace, deployment) (last_over_time(sluice_deployment_labels_late[3m])) == 1
         for: 15m

@@ -69,7 +69,7 @@ class _Evidence(World):
 class SimulatedStage:
     """Deployments in one namespace. Time passes only in `until` and `wait`."""
 
-    def __init__(self) -> None:
+    def __init__(self, intervals: PollIntervals | None = None) -> None:
         self.now = START
         self.cluster = MemoryApiServer(clock=self._clock)
         manner = Manner(load_seconds=1, route_seconds=1, failing=FAILING)
@@ -104,7 +104,7 @@ class SimulatedStage:
             clients=self._build_clients,
             clock=self._clock,
         )
-        self._reconciler = Reconciler(dependencies, PollIntervals())
+        self._reconciler = Reconciler(dependencies, intervals or PollIntervals())
         self._recorder = RunRecorder(self.cluster, store, self._reconciler.state)
 
     def create(self, kind: Kind, name: str, **fields: Any) -> None:

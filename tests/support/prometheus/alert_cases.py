@@ -120,6 +120,11 @@ CASES = {
         labels=DEPLOYMENT,
     ),
     "SluiceRequestsFailing": build_refusals('code="503"', minutes=5),
+    "SluicePackageReplaced": Case(
+        series=(of_leader(f"sluice_deployment_package_replaced{{{OF_DEPLOYMENT}}}", None, 1),),
+        minutes=5,
+        labels=DEPLOYMENT,
+    ),
     "SluiceLabelsLate": Case(
         series=(
             of_leader(

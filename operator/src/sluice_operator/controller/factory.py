@@ -61,6 +61,7 @@ from sluice_operator.evidence.prometheus.metric_names import (
     SELDON_V2_OWN_SERVERS,
     MetricNames,
 )
+from sluice_operator.evidence.prometheus.packages import PackageAwareEngine, read_digests
 from sluice_operator.evidence.prometheus.relays import read_cause
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
@@ -124,6 +125,13 @@ class SharedClients:
         if self.quotas is not None:
             serving = QuotaAwareEngine(
                 engine=engine, store=self.store, refusals=self.quotas, namespace=namespace_of(body)
+            )
+        if self.prometheus is not None:
+            labels = self.prometheus.labels | self._labels(body)
+            serving = PackageAwareEngine(
+                engine=serving,
+                status=body.get("status") or {},
+                read=partial(read_digests, self.prometheus.api, labels),
             )
         backend = engine.current if isinstance(engine, BackendPair) else spec.backend.type
         counted = self._open_counters(body, spec, backend)

@@ -18,6 +18,7 @@ from typing_extensions import override
 from sluice_operator.backend.autoscaling_metrics import collect_autoscaling
 from sluice_operator.controller.label_sync import LABELS_ON_TIME
 from sluice_operator.controller.model_names import name_model
+from sluice_operator.controller.server_limits import PACKAGE_REPLACED
 from sluice_operator.controller.settings import Settings, settings_shown
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key
@@ -87,6 +88,7 @@ class Deployments(Collector):
         yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from _collect_governance(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield _collect_labels(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
+        yield _collect_packages(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
         yield from collect_autoscaling(
             (key, state.governed.enforce(state.wanted.spec), state.status)
             for key, state in sorted(self.known().items())
@@ -125,6 +127,18 @@ def _collect_labels(states: Iterable[tuple[Key, DeploymentState]]) -> Metric:
             if one.type == LABELS_ON_TIME:
                 late.add_metric((*key, one.reason), 1)
     return late
+
+
+def _collect_packages(states: Iterable[tuple[Key, DeploymentState]]) -> Metric:
+    replaced = GaugeMetricFamily(
+        "sluice_deployment_package_replaced",
+        "1 while a server has loaded another package than its revision had. Absent otherwise.",
+        labels=_WHO,
+    )
+    for key, state in states:
+        if any(one.get("reason") == PACKAGE_REPLACED for one in state.known.get("conditions", ())):
+            replaced.add_metric(key, 1)
+    return replaced
 
 
 def _collect_governance(states: Iterable[tuple[Key, DeploymentState]]) -> Iterator[Metric]:

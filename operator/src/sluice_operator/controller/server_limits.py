@@ -1,4 +1,4 @@
-"""Reports what Sluice cannot check about a model that runs in a server of its own. No I/O."""
+"""Reports what Sluice cannot check about a user's own server, and replaced models. No I/O."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -7,14 +7,15 @@ from sluice_core.api.server import Server
 from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.message import get_code
 from sluice_core.phase import Phase
-from sluice_core.types import ServingStatus
+from sluice_core.types import Revision, ServingStatus
 
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.identity import describe_change
+from sluice_operator.rollout.identity import describe_change, get_identity
+from sluice_operator.rollout.rules.servers import RESTORE_PACKAGE
 from sluice_operator.rollout.status import Status
 
 CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
-MODEL_UNCHANGED = "ModelUnchanged"
+MODEL_UNCHANGED, PACKAGE_REPLACED = "ModelUnchanged", "PackageReplaced"
 
 
 def describe_limits(spec: Spec) -> tuple[Condition, ...]:
@@ -43,30 +44,37 @@ def describe_exposure(spec: Spec, status: Status) -> tuple[Condition, ...]:
 
 
 def describe_identity(status: Status, serving: ServingStatus) -> tuple[Condition, ...]:
-    """Return whether the loaded revisions that have `model.identity` still have their models."""
+    """Return whether the loaded revisions that have an identity still have their models."""
     loaded = [
         one
         for one in status.routing.revisions
-        if one.server and one.server.url and one.server.identity and one.name in serving.ready
+        if one.name in serving.ready and _has_identity(status, one)
     ]
     if not loaded:
         return ()
     build = partial(Condition, type=MODEL_UNCHANGED)
-    if changes := "; ".join(
-        filter(None, (describe_change(status, serving, one) for one in loaded))
-    ):
+    changed = {one: text for one in loaded if (text := describe_change(status, serving, one))}
+    if changes := "; ".join(changed.values()):
+        if not all(one.server for one in changed):
+            message = f"A model that Sluice has not judged is loaded: {changes}; {RESTORE_PACKAGE}"
+            return (build(status=False, reason=PACKAGE_REPLACED, message=message),)
         advice = "Restore the earlier model, or apply the new one under its own version"
         return (build(status=False, reason="ModelReplaced", message=f"{changes}. {advice}"),)
     last = status.history[-1] if status.history and status.phase is Phase.HEALTHY else None
     if last and last.revision == status.undo_target and get_code(last.cause) == "ModelReplaced":
         message = f"The undo was refused, because {last.cause}"
         return (build(status=False, reason="ModelReplaced", message=message),)
-    if unknown := [
-        one.name for one in loaded if not serving.identities.get(one.name, "").strip("#")
-    ]:
-        message = f"No version or repeatable answer to the probes is known of {', '.join(unknown)}"
+    if unknown := [one for one in loaded if not serving.identities.get(one.name, "").strip("#")]:
+        what = "version or repeatable answer to the probes" if unknown[0].server else "digest"
+        message = f"No {what} is known of {', '.join(one.name for one in unknown)}"
         return (build(status=None, reason="NoIdentity", message=message),)
     return (build(status=True, reason="SameIdentity", message="No URL shows another model"),)
+
+
+def _has_identity(status: Status, revision: Revision) -> bool:
+    if server := revision.server:
+        return bool(server.url and server.identity)
+    return any(get_identity(status, revision))
 
 
 def _list_unchecked(server: Server) -> Iterator[str]:

@@ -1,6 +1,7 @@
-"""Remembers the model that each relay first found behind its URL, and detects another one.
+"""Remembers the model that each revision first had at its URL or URI, and detects another one.
 
 A server's own version is certain. Answers to probes are not, because live features can change them.
+The version of a package is its digest.
 """
 
 from dataclasses import replace
@@ -36,11 +37,16 @@ def describe_change(
     status: Status, serving: ServingStatus, revision: Revision | None, *, by_probes: bool = True
 ) -> str:
     """Return what shows that the revision's URL has another model now, or ""."""
-    if not (revision and revision.server and (url := revision.server.url)):
+    if revision is None:
         return ""
     version, digest = get_identity(status, revision)
     new_version, new_digest = _get_current(serving, revision)
-    if version and new_version not in {"", version}:
+    is_replaced = version and new_version not in {"", version}
+    if is_replaced and not revision.server:
+        return f"{revision.uri} gave a server the package {new_version} instead of {version}"
+    if not (revision.server and (url := revision.server.url)):
+        return ""
+    if is_replaced:
         return f"{url} now reports the model version {new_version} instead of {version}"
     if by_probes and digest and new_digest not in {"", digest}:
         return f"{url} no longer answers the probes as version {revision.server.version} did"

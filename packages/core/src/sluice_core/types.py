@@ -225,7 +225,7 @@ class ServingStatus:
     identities: Annotated[Mapping[str, str], Field(exclude_if=operator.not_)] = field(
         default_factory=dict, repr=False
     )
-    """What each relay finds behind its URL, as `VERSION#DIGEST`. An unknown part is empty."""
+    """What each revision has at its URL or URI, as `VERSION#DIGEST`. An unknown part is empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

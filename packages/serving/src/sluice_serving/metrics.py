@@ -40,6 +40,9 @@ BUSY_SECONDS = Counter(
 IN_FLIGHT = Gauge(
     "sluice_requests_in_flight", "Requests that are running in a thread or waiting for one", LABELS
 )
+PACKAGES = Gauge(
+    "sluice_packages_loaded", "Loaded copies of the package with this digest", (*LABELS, "digest")
+)
 DROPPED = Counter("sluice_ledger_dropped", "Predictions that will never reach the ledger", LABELS)
 SPOOL_ERRORS = Counter(
     "sluice_ledger_spool_errors", "Failed attempts to write to the spool", LABELS

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import orjson
+from prometheus_client import Gauge
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import was_created_since
 from sluice_package.errors import PackageError
@@ -35,7 +36,7 @@ from sluice_serving.feature_lookup import FeatureLookup
 from sluice_serving.json_rows import BodyFormat
 from sluice_serving.limits import read_body_limit
 from sluice_serving.messages import Request, Response
-from sluice_serving.metrics import Outcome
+from sluice_serving.metrics import PACKAGES, Outcome
 from sluice_serving.model_metadata import publish_interface
 from sluice_serving.model_service import ModelService, drop_gateway_headers, read_identity
 from sluice_serving.openapi import build_openapi
@@ -87,6 +88,7 @@ class ServedModel:
         self.settings: RuntimeSettings | None = None
         self._extra = extra
         self._scheduler: Scheduler | None = None
+        self._loaded: Gauge | None = None
         self._watch: asyncio.TimerHandle | None = None
         self._waiting: asyncio.Task[None] | None = None
         self._trace = TraceLog(logger)
@@ -191,6 +193,9 @@ class ServedModel:
 
     async def unload(self) -> None:
         """Stop the model's threads and flush recorded predictions to the spool."""
+        if self._loaded is not None:
+            self._loaded.dec()
+            self._loaded = None
         if self._watch is not None:
             self._watch.cancel()
         if self._waiting is not None:
@@ -235,6 +240,8 @@ class ServedModel:
         self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples, views)
         await asyncio.to_thread(publish_interface, folder, service, self.outputs)
         self.service, self._scheduler = service, Scheduler(service)
+        self._loaded = PACKAGES.labels(settings.deployment, settings.revision, service.digest)
+        self._loaded.inc()
         if parse_model_name(self.name).get("revision") == settings.deployment:
             CONNECTIONS.stable[settings.deployment] = settings.revision
         level = logging.WARNING if service.predictor.warning else logging.INFO

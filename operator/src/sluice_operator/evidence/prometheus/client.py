@@ -117,6 +117,14 @@ class PrometheusClient:
         query = f"last_over_time({selector}[{LOOKBACK}])"
         return parse_values(self._query({"query": query, "time": _format_seconds(at)}), fits)
 
+    def current(self, query: str) -> dict[Labels, float]:
+        """Return the result of a query now. It omits the series of servers that have stopped.
+
+        Raises:
+            PrometheusError: The query failed or its result is incomplete.
+        """
+        return parse_values(self._query({"query": query}))
+
     def has_samples(self, selector: str, since: int, at: int) -> bool:
         """Return whether any series has a sample between two times.
 

@@ -130,6 +130,8 @@ PROFILE_SHARES = "sluice_profile_share"
 """Sluice runtime: the share of each bin in the model's training data."""
 MODEL_INTERFACE = MetricFamily(metric="sluice_model_interface", revision="revision")
 """Sluice runtime: the model's interface as JSON, in numbered parts. The value is the load time."""
+LOADED_PACKAGES = MetricFamily(metric="sluice_packages_loaded", revision="revision")
+"""Sluice runtime: how many copies of the package with a `digest` a server has loaded."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,4 +1,4 @@
-"""Rules that stop a rollout in which a user's own server is incomparable or has been replaced."""
+"""Rules that stop a rollout in which a user's own server is incomparable, or a model is replaced."""
 
 from datetime import timedelta
 
@@ -25,6 +25,7 @@ IDENTITY_WAIT = timedelta(minutes=2)
 _RESTORE = (
     "start the earlier model again, and apply it as a new version with the Immediate strategy"
 )
+RESTORE_PACKAGE = "restore the earlier files, and then restart the revision's servers"
 
 
 def find_undo_obstacle(status: Status, seen: Observation) -> str:
@@ -33,7 +34,7 @@ def find_undo_obstacle(status: Status, seen: Observation) -> str:
     if change := describe_reuse(status, seen, target) or describe_change(
         status, seen.serving, target
     ):
-        return f"is not possible, because {change}; {_RESTORE}"
+        return f"is not possible, because {change}; {_advise(target, going_back=True)}"
     url = find_retired_url(status, seen)
     return url and f"is not possible while {url} is unavailable; start it first"
 
@@ -45,8 +46,7 @@ def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> Ru
     name = candidate.name
     change = describe_change(status, seen.serving, candidate, by_probes=status.going_back)
     if change and not find_retired_url(status, seen):
-        advice = "give the new model its own version, or correct model.identity"
-        text = f"{change}; {_RESTORE if status.going_back else advice}"
+        text = f"{change}; {_advise(candidate, going_back=status.going_back)}"
         cause = Message("ModelReplaced", text, revision=name)
         return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
     is_awaited = any(get_identity(status, candidate)) and name not in seen.serving.identities
@@ -55,6 +55,14 @@ def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> Ru
         text = f"Waiting for {name} to report which model runs at its URL"
         return stay(status, Message("WaitingForReady", text, revision=name))
     return None
+
+
+def _advise(revision: Revision | None, *, going_back: bool) -> str:
+    if revision and not revision.server:
+        return RESTORE_PACKAGE if going_back else "set spec.model.digest to the package to roll out"
+    if going_back:
+        return _RESTORE
+    return "give the new model its own version, or correct model.identity"
 
 
 def reject_incomparable_server(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

@@ -780,7 +780,7 @@ class ModelDeploymentStatus(StatusModel):
     earlier_undo_target: RevisionStatus | None = None
     """The undo target that applies again if the bake ends with a rollback."""
     identities: tuple[Text, ...] = Field(default=(), max_length=8)
-    """The first `model.identity` of each revision, as `REVISION=VERSION#DIGEST`."""
+    """The first `model.identity` or package of each revision, as `REVISION=VERSION#DIGEST`."""
     attempt: Count = 0
     """Number of the current attempt. Its RolloutRun records every decision."""
     step: StepStatus = StepStatus()
