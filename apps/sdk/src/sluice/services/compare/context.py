@@ -10,6 +10,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_base.text import Text
 from sluice_components.ranges import split_into_ranges
+from sluice_components.table.local_times import find_offsets
 from sluice_core.text import format_count
 from sluice_judge.e_values import FloatArray
 from sluice_judge.pairs.rows import Values
@@ -31,10 +32,11 @@ _CALENDAR: Final = (-62_135_596_800, 253_402_300_800)
 
 
 def read_times(column: Column, notes: list[str]) -> FloatArray:
-    """Return seconds since 1970, or NaN. Small numbers count days."""
+    """Return local times in seconds since 1970, or NaN. Small numbers count days."""
     first, end = _SPREADSHEET_DAYS
     if column.format.dates or not column.is_numeric or np.nanmax(column.numbers) >= end:
         times = column.read_times()
+        times = times + find_offsets(column.cells, times, column.format.timezone)
     elif np.nanmin(column.numbers) >= first:
         notes.append(f"The numbers in {column.name!r} are read as spreadsheet dates.")
         times = (column.numbers - _SPREADSHEET_EPOCH) * DAY_SECONDS

@@ -212,6 +212,8 @@ def _read_two_classes(
         notes.append(
             Text("A probability of 0.5 or more counts as positive. Change this with {--threshold}.")
         )
+    if options.threshold is not None and goal != SCORE:
+        _require_threshold_in_range(scored, options.threshold)
     threshold = _DEFAULT_THRESHOLD if options.threshold is None else options.threshold
     predictions = np.stack(
         [
@@ -234,7 +236,7 @@ def _read_two_classes(
         options.reject("capacity", reason="the predictions are not probabilities")
     objective = ModelObjective(
         goal=goal,
-        positive=choose_positive(classes.rows, declared),
+        positive=_choose_positive(classes, declared, goal, options, notes),
         has_probabilities=bool(probable),
         capacity=options.capacity and float(options.capacity),
         minority=min(classes.rows, key=classes.rows.__getitem__),
@@ -304,7 +306,33 @@ def _choose_goal(classes: Classes, options: CompareOptions, *, has_only_scores: 
     if has_only_scores and options.threshold is None:
         return SCORE
     is_rare = find_rare_class(classes.rows) is not None
-    return DETECT if is_rare or options.capacity or options.threshold is not None else CLASSIFY
+    return DETECT if is_rare or options.capacity else CLASSIFY
+
+
+def _choose_positive(
+    classes: Classes, declared: str | None, goal: str, options: CompareOptions, notes: list[str]
+) -> str | None:
+    """Return the class to judge. A constant model has the best recall of a common class."""
+    rare = find_rare_class(classes.rows)
+    if goal != DETECT or options.objective or options.capacity or declared in {None, rare}:
+        return choose_positive(classes.rows, declared)
+    notes.append(f"The class {rare!r} is rare, so it is judged instead of {declared!r}.")
+    return rare
+
+
+def _require_threshold_in_range(scored: Sequence[Column], threshold: float) -> None:
+    """Reject a threshold in another unit. A single model that never reaches it is judged."""
+    ranges = {one: (np.nanmin(one.numbers), np.nanmax(one.numbers)) for one in scored}
+    outside = [one for one, (low, high) in ranges.items() if not low < threshold <= high]
+    for one in outside:
+        if len(outside) == len(scored) or (threshold > 1 and not _find_improbable(one).any()):
+            low, high = ranges[one]
+            problem = f"the scores in {one.name!r} range from {low:g} to {high:g}"
+            raise InvalidInputError(
+                Text("{--threshold} is {}, but {}", f"{float(threshold):g}", problem),
+                hint="use a threshold between the scores, and the same unit for both models",
+                code="InvalidOptions",
+            )
 
 
 def _find_improbable(column: Column) -> BoolArray:

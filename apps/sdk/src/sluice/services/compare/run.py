@@ -1,7 +1,8 @@
 """Reads the rows of a comparison, and judges those that are complete."""
 
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import pandas as pd
@@ -13,7 +14,8 @@ from sluice_core.types import Verdict
 from sluice_judge.compare.judging import compare_table
 from sluice_judge.compare.result import Comparison
 from sluice_judge.e_values import BoolArray
-from sluice_judge.pairs.rows import is_present
+from sluice_judge.pairs.rows import Values, is_present
+from sluice_judge.policy import CLASSIFY, DETECT
 from sluice_judge.table_warnings import (
     Misfit,
     check_approved_only,
@@ -24,6 +26,7 @@ from sluice_judge.table_warnings import (
     has_copies,
 )
 from sluice_judge.tables import PairTable
+from sluice_package.objective import RARE_SHARE
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.context import read_groups, read_segments, read_times
@@ -32,6 +35,8 @@ from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.predictions import Predictions, read_predictions
 from sluice.services.compare.result import ComparisonResult
 from sluice.services.compare.sources import read_columns
+
+_MAX_WITHOUT_STABLE: Final = 0.01
 
 
 def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
@@ -44,6 +49,7 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
     notes: list[str] = []
     table, objective, is_missing = _read_table(data, options, notes)
     pa.default_memory_pool().release_unused()
+    gaps = list(_describe_gaps(table.labels, is_missing, objective))
     table = dated = _leave_out(
         table, is_missing[0] | is_missing[1], "without both predictions", notes
     )
@@ -52,12 +58,10 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
     found = _check_fit(compare_table(dated, objective, options.margin), dated, objective, notes)
     if has_copies(dated):
         found = _check_without_copies(found, dated, objective, options.margin, notes)
-    if failures := int((is_missing[1] & ~is_missing[0]).sum()):
-        found = found.withhold_safety(
-            f"the candidate has no prediction for {format_count(failures, 'row')} that"
-            " stable predicts",
-            "add the missing predictions, or remove these rows",
-        )
+    if gaps:
+        remedy = "add the missing predictions, or remove these rows"
+        found = found.withhold_safety("; ".join(gaps), remedy)
+    found = _check_minority(found, dated, objective)
     if dated is not table and found.verdict == Verdict.SAFE:
         whole = compare_table(replace(table, times=None), objective, options.margin)
         if whole.verdict != Verdict.SAFE:
@@ -78,6 +82,39 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
     metrics = list_goal_metrics(found) | compute_metrics(dated, objective)
     notes += describe_clipping(found.gates[0], metrics)
     return ComparisonResult(**vars(found), metrics=metrics, notes=tuple(notes))
+
+
+def _describe_gaps(
+    labels: Values, is_missing: BoolArray, objective: ModelObjective
+) -> Iterator[str]:
+    """Yield why the rows that only one model predicts can hide a loss."""
+    only_candidate, only_stable = is_missing[0] & ~is_missing[1], is_missing[1] & ~is_missing[0]
+    if count := int(only_stable.sum()):
+        rows = format_count(count, "row")
+        yield f"the candidate has no prediction for {rows} that stable predicts"
+    if count := int(only_candidate.sum()):
+        parts = [np.ones_like(only_candidate), is_present(labels)]
+        parts += [labels == objective.minority] if objective.minority else []
+        if any(only_candidate[one].mean() > _MAX_WITHOUT_STABLE for one in parts):
+            rows = format_count(count, "row")
+            yield f"stable has no prediction for {rows} that the candidate predicts"
+
+
+def _check_minority(found: Comparison, table: PairTable, objective: ModelObjective) -> Comparison:
+    """Require Safe by the inferred objective too, if the common class is to be detected."""
+    minority, is_recall = objective.minority, objective.goal == DETECT and not objective.capacity
+    if found.verdict != Verdict.SAFE or not is_recall or objective.positive == minority:
+        return found
+    is_rare = (table.labels == minority).sum() < RARE_SHARE * found.labels
+    inferred = replace(objective, goal=DETECT if is_rare else CLASSIFY, positive=minority)
+    if (verdict := compare_table(table, inferred).verdict) == Verdict.SAFE:
+        return found
+    return found.withhold_safety(
+        f"{objective.positive!r} is the more common class, so its recall can hide a loss of"
+        f" {minority!r}; with the objective {inferred.goal} for that class, the verdict is"
+        f" {verdict}",
+        "let Sluice infer the objective",
+    )
 
 
 def _check_fit(

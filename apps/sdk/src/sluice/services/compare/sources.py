@@ -13,16 +13,18 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from pydantic import ValidationError
-from sluice_base.text import Text
+from sluice_base.text import Option, Text
 from sluice_components.table.arrow_types import has_text
 from sluice_components.table.cells import clean_text
-from sluice_components.table.format import TableFormat
+from sluice_components.table.file import TableFile
+from sluice_components.table.format import MISSING_WORDS, TableFormat
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
+from sluice.services.compare.classes import Classes
 from sluice.services.compare.column import Column, count_separators
 from sluice.services.compare.files import are_text, list_files, locate_line, read_files
-from sluice.services.compare.options import NUMERIC
+from sluice.services.compare.options import NUMERIC, REQUIRED
 from sluice.services.tables.frames import decode_column, is_table, narrow_integers, to_arrow_table
 
 _SHARED_ROWS: Final = 0.5
@@ -60,6 +62,7 @@ def read_columns(
     stated = _parse_format(source)
     locate: Callable[[int], str] = _locate_row
     in_text: list[str] = []
+    files: list[TableFile] = []
     names = list(dict.fromkeys(one for _, one in given.values() if isinstance(one, str)))
     if isinstance(data, str | os.PathLike) and names:
         files = list_files(os.fspath(data))
@@ -86,8 +89,36 @@ def read_columns(
         for key, (name, one) in given.items()
     }
     _require_rows(columns.values())
+    if files and "missing" not in source:
+        _refuse_missing_class(files, [columns[key] for key in REQUIRED], names)
     found = count_separators(columns[key] for key in in_text if key in {*NUMERIC, "weight"})
     return columns | {key: replace(columns[key], table_numbers=found) for key in in_text}
+
+
+def _refuse_missing_class(
+    files: Sequence[TableFile], columns: Sequence[Column], names: Collection[str]
+) -> None:
+    """Reject a word such as NA among named classes, if it is both a label and a prediction."""
+    label, *models = columns
+    lacking = [one.name for one in models if one.cells.null_count and one.name in names]
+    if not (lacking and label.cells.null_count and label.name in names):
+        return
+    if label.is_numeric or Classes(label).is_ordered:
+        return
+    read = list(dict.fromkeys((label.name, *lacking)))
+    table = read_files(files, label.format.model_copy(update={"missing": ()}), read, read)
+    labels, *predictions = (set(table[one].unique().to_pylist()) for one in (label.name, *lacking))
+    for word in MISSING_WORDS:
+        if word in labels and any(word in one for one in predictions):
+            raise InvalidInputError(
+                f"{word!r} in {label.name!r} and in the predictions can be a class or a missing"
+                " value",
+                hint=Text(
+                    "use {--source missing=} if it is a class, or else {}",
+                    Option("--source", f"missing={word}"),
+                ),
+                code="InvalidValue",
+            )
 
 
 def _locate_row(row: int) -> str:
@@ -159,8 +190,8 @@ def _to_arrow(values: Any) -> Any:
         values = np.asarray(values) if hasattr(values, "__array__") else list(values)
     kind = getattr(values, "dtype", None)
     if isinstance(kind, pd.DatetimeTZDtype):
-        values = pd.DatetimeIndex(values).tz_convert(None).to_numpy()
-        return pa.array(values, from_pandas=True).cast(pa.timestamp(kind.unit, "UTC"))
+        local = pa.array(pd.DatetimeIndex(values).tz_localize(None).to_numpy(), from_pandas=True)
+        return local.cast(pa.timestamp(kind.unit, "UTC")) if str(kind.tz) == "UTC" else local
     if isinstance(kind, pd.CategoricalDtype):
         kind = kind.categories.dtype
     if not isinstance(kind, pd.IntervalDtype | pd.PeriodDtype):

@@ -1,0 +1,57 @@
+"""Find the UTC offsets of a time column, so that its days can begin at local midnight."""
+
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+_OFFSET: Final = (
+    r":[0-9.,]+ ?(?:[AP]M ?)?(?:UTC|GMT)?"
+    r"(?P<sign>[-+])(?P<hours>[0-9]{1,2}?):?(?P<minutes>[0-9]{2})?\s*$"
+)
+_UTC: Final = frozenset({None, "UTC", "Etc/UTC", "+00:00"})
+_QUARTER_HOUR: Final = 900
+"""Clocks change only at multiples of this many seconds."""
+_FARTHEST: Final = 2**32
+"""pandas cannot convert times near the years 1 and 9999."""
+
+
+def find_offsets(
+    cells: pa.ChunkedArray, times: NDArray[np.float64], timezone: str | None
+) -> NDArray[np.float64]:
+    """Return the seconds by which each cell's local time is ahead of UTC.
+
+    Args:
+        cells: The column as it was read.
+        times: Its cells in seconds since 1970, or NaN.
+        timezone: The zone of the cells that state none, or that state UTC.
+    """
+    own = getattr(cells.type, "tz", None)
+    offsets = np.zeros(len(times))
+    if zone := timezone if own in _UTC else own:
+        seconds = np.nan_to_num(times).clip(-_FARTHEST, _FARTHEST).astype(np.int64)
+        places, quarters = pd.factorize(seconds // _QUARTER_HOUR)
+        utc = pd.to_datetime(quarters * _QUARTER_HOUR, unit="s")
+        with suppress(KeyError, ValueError):  # a file can name an unknown zone
+            local = utc.tz_localize("UTC").tz_convert(zone).tz_localize(None)
+            offsets = (local - utc).total_seconds().to_numpy()[places]
+    if pa.types.is_string(cells.type):
+        written = _read_offsets(cells)
+        offsets = np.where(written == 0, offsets, written)
+    return offsets
+
+
+def _read_offsets(text: pa.ChunkedArray) -> NDArray[np.float64]:
+    if not pc.any(pc.match_substring(text, ":")).as_py():  # dates need no slow regex
+        return np.zeros(len(text))
+    sign, hours, minutes = pc.extract_regex(text, _OFFSET).flatten()
+    hours, minutes = (pc.utf8_lpad(one, 1, "0").cast(pa.float64()) for one in (hours, minutes))
+    seconds: NDArray[np.float64] = np.nan_to_num(
+        3600 * np.asarray(hours) + 60 * np.asarray(minutes)
+    )
+    is_behind = np.asarray(pc.equal(sign, "-").fill_null(fill_value=False))
+    return np.where(is_behind, -seconds, seconds)
