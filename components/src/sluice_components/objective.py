@@ -2,20 +2,17 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sluice_package.objective import CAP_QUANTILE, Costs, Goal, Objective
+from sluice_package.objective import CAP_QUANTILE, CLEAR_MINORITY, Costs, Goal, Objective
 
 from sluice_components.errors import TargetError
 from sluice_components.holdout_predictions import AnyPredictions, RegressionPredictions
 from sluice_components.model_inputs import class_text
 from sluice_components.project.target import StatedObjective
-
-CLEAR_MINORITY: Final = 0.4
-"""A class with a smaller share is unlikely to be the larger one in the next training."""
 
 
 def count_classes(truth: NDArray[Any]) -> dict[str, int]:

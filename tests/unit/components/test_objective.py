@@ -116,6 +116,14 @@ def test_an_older_package_gets_the_same_objective_by_inference(detector):
     assert infer_objective(*parts) == read_objective(detector)
 
 
+@pytest.mark.parametrize("threshold", [None, 0.9])
+def test_a_common_positive_class_is_not_detected(tmp_path, threshold):
+    model = train(tmp_path, target={"column": "y", "positive": "ok", "threshold": threshold})
+    parts = model.contract, model.profile, model.metrics, model.lineage
+
+    assert (read_objective(model).goal, infer_objective(*parts).goal) == (Goal.CLASSIFY,) * 2
+
+
 @pytest.mark.parametrize("shift", [0, 3], ids=["calibrated", "class weights"])
 def test_costs_give_the_threshold_at_which_both_errors_cost_the_same(shift):
     random = np.random.default_rng(0)

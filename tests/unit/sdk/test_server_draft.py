@@ -195,6 +195,7 @@ def test_an_open_question_or_a_mistake_names_its_option(draft, tmp_path, respons
     ("options", "mirrors", "metrics"),
     [
         (RARE, True, ["Detection"]),
+        (RARE | {"positive": 0}, True, ["Accuracy"]),
         (RARE | {"slices": "town"}, False, ["Accuracy", "Accuracy"]),
         (AMOUNT, True, ["MeanSquaredError"]),
         (AMOUNT, False, ["MeanAbsoluteError"]),

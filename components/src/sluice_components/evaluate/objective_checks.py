@@ -10,7 +10,7 @@ from sluice_package.objective import (
     Goal,
     Objective,
     choose_positive,
-    find_rare_class,
+    infer_goal,
 )
 
 from sluice_components.evaluate.checks import ExaminedModel
@@ -64,9 +64,8 @@ def build_objective(
         return apply_stated(amount.with_quantile(said.quantile), stated, {})
     counts = count_classes(learned)
     rows = {name: counts.get(name, 0) for name in map(class_text, model.classes_)}
-    detects = said.rule.threshold is not None or find_rare_class(rows) is not None
     inferred = Objective(
-        goal=Goal.DETECT if detects else Goal.CLASSIFY,
+        goal=infer_goal(rows, said.rule.positive, has_threshold=said.rule.threshold is not None),
         positive=choose_positive(rows, said.rule.positive),
         has_probabilities=said.probability is not None,
     )

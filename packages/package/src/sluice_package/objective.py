@@ -19,6 +19,8 @@ if TYPE_CHECKING:  # these import pandas, which readers of a published objective
 
 RARE_SHARE: Final = 0.1
 """A binary classifier detects a rare class if that class has less than this share of the rows."""
+CLEAR_MINORITY: Final = 0.4
+"""A class with a smaller share is unlikely to be the larger one in the next training."""
 CAP_QUANTILE: Final = 0.99
 _CAP_PER_ERROR: Final = {
     "root_mean_squared_error": -math.log(1 - CAP_QUANTILE) / math.sqrt(2),
@@ -177,10 +179,18 @@ def infer_objective(
     rows = {name: counts.get(name, 0) for name in contract.classes}
     has_threshold = contract.threshold is not None
     return Objective(
-        goal=Goal.DETECT if has_threshold or find_rare_class(rows) is not None else Goal.CLASSIFY,
+        goal=infer_goal(rows, contract.positive, has_threshold=has_threshold),
         positive=choose_positive(rows, contract.positive),
         has_probabilities=has_threshold or bool(profile.answers and profile.answers.confidence),
     )
+
+
+def infer_goal(rows: Mapping[str, int], positive: str | None, *, has_threshold: bool) -> Goal:
+    """Return a classifier's goal. A common class is not detected, as its recall hides the other."""
+    positive, total = choose_positive(rows, positive), sum(rows.values())
+    if rows.get(positive or "", 0) > (1 - CLEAR_MINORITY) * total:
+        return Goal.CLASSIFY
+    return Goal.DETECT if has_threshold or find_rare_class(rows) is not None else Goal.CLASSIFY
 
 
 def find_rare_class(rows: Mapping[str, int]) -> str | None:

@@ -9,7 +9,7 @@ from sluice_ledger.monitoring import LabelledAnswer
 from sluice_package.bins import CategoryBins
 from sluice_package.holdout import HoldoutPerformance
 from sluice_package.holdout_measures import Kind, LabelledRows, Measure
-from sluice_package.objective import Goal, Objective, choose_positive, find_rare_class
+from sluice_package.objective import Goal, Objective, choose_positive, infer_goal
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats
 from sluice_package.summary import Summary
@@ -128,8 +128,7 @@ def _infer_objective(reference: Reference, known: Sequence[Measure]) -> Objectiv
         return Objective(goal=Goal.AMOUNT)
     counted = {one.subject: round(one.rows) for one in known if one.kind is Kind.RECALL}
     rows = {name: counted.get(name, 0) for name in contract.classes}
-    detects = contract.threshold is not None or find_rare_class(rows) is not None
     return Objective(
-        goal=Goal.DETECT if detects else Goal.CLASSIFY,
+        goal=infer_goal(rows, contract.positive, has_threshold=contract.threshold is not None),
         positive=choose_positive(rows, contract.positive),
     )

@@ -14,7 +14,7 @@ import pandas as pd
 from pydantic import ValidationError
 from sluice_base.text import Option, Text
 from sluice_components.model_inputs import class_text
-from sluice_components.objective import CLEAR_MINORITY, require_fit
+from sluice_components.objective import require_fit
 from sluice_components.project.target import StatedObjective
 from sluice_core.api import server as api
 from sluice_core.errors import SpecError
@@ -24,7 +24,7 @@ from sluice_package.extraction import (
     count_rows,
     spell_classes,
 )
-from sluice_package.objective import Goal, Objective, find_rare_class
+from sluice_package.objective import CLEAR_MINORITY, Goal, Objective, find_rare_class, infer_goal
 from sluice_package.package import ModelPackage
 
 from sluice.services.installation.target import Target
@@ -395,6 +395,8 @@ def _describe_response(
             )
             raise ask_for(problem, Text("list them in that order with {--classes}"))
     positive = _choose_positive(given, goal, sizes, has_single_score=is_single)
+    if classes and not given.objective:
+        goal = infer_goal(sizes, positive, has_threshold=False)
     has_probabilities = not response.keys().isdisjoint(("score", "confidence"))
     if goal is Goal.SCORE and not has_probabilities:
         raise ask_for("the objective `score` requires probabilities", Text("pass {--score}"))
