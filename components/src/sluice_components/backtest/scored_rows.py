@@ -27,6 +27,8 @@ class ScoredRows:
     labels: Values
     times: NDArray[np.float64] | None = None
     """The time of each row in seconds since 1970, if the table has times."""
+    offsets: NDArray[np.float64] | float = 0.0
+    """The seconds by which local time is ahead of `times`. Days begin at local midnight."""
     counts_days: bool = True
     """False for traffic of less than a day, which is judged like a shadow of that length."""
     groups: NDArray[np.uint64] | None = None
@@ -46,12 +48,13 @@ class ScoredRows:
 
     def build_table(self, baseline: ModelScores) -> PairTable:
         """Return the table that compares the candidate with stable or the anchor."""
+        times = self.times if self.counts_days else None
         return PairTable(
             labels=self.labels,
             predictions=np.stack((baseline.predictions, self.candidate.predictions)),
             confidences=np.stack((baseline.confidences, self.candidate.confidences)),
             hashes=self.candidate.hashes,
-            times=self.times if self.counts_days else None,
+            times=None if times is None else times + self.offsets,
             groups=self.groups,
             segments=self.segments,
             weights=self.weights,

@@ -38,6 +38,7 @@ from sluice_components.privacy.screen import ErasedRows
 from sluice_components.project.config import Project
 from sluice_components.project.source import Source
 from sluice_components.table.convert import Converted
+from sluice_components.table.local_times import find_offsets
 from sluice_components.table.spool import open_spool
 
 __all__ = ["BacktestJob", "score_project", "score_recorded", "score_table"]
@@ -116,12 +117,13 @@ class _Backtest:
     def score_source(self) -> ScoredRows:
         """Read the table, and score its rows."""
         job, self.rows = self._job, self._read_table()
-        labels, times = self._read_labels(), self._read_times()
+        labels, (times, offsets) = self._read_labels(), self._read_times() or (None, None)
         selection = RowSelection(job, self.rows.pieces.rows)
         selection.leave_out(self._find_erased(), "of erased subjects")
         selection.select_period(times, needs_time=any(map(_find_view_time, self.models)))
         selection.own_sources = {one.role for one in self.models if self._is_own_source(one)}
-        return self._score(selection, labels)
+        rows = self._score(selection, labels)
+        return rows if offsets is None else replace(rows, offsets=offsets[selection.kept])
 
     def _read_table(self) -> SourceRows:
         """Read all columns for the suggestions, unless one that no model uses prevents that."""
@@ -261,8 +263,8 @@ class _Backtest:
             raise TargetError(problem, hint="correct them, or " + hint, code="EmptyTarget")
         return labels
 
-    def _read_times(self) -> NDArray[np.float64] | None:
-        """Read the times, and copy them to the time column of each model that lacks its own."""
+    def _read_times(self) -> tuple[NDArray[np.float64], NDArray[np.float64]] | None:
+        """Return the times and their UTC offsets, and fill in the models' missing time columns."""
         job = self._job
         own = [one.matcher.time for one in self.models if one.matcher.time]
         name = next(filter(self._find_reader, [job.time] if job.time else own), None)
@@ -280,7 +282,17 @@ class _Backtest:
             raise SourceError(problem, hint="use ISO 8601, or " + hint, code="TypeMismatch")
         for other in (one for one in self._list_unlearned_times() if not self._find_reader(one)):
             self._add_column(other, cells.cast(pa.timestamp("us", "UTC")))
-        return RowHasher({name: cells}, len(cells)).read_seconds(name)
+        times = RowHasher({name: cells}, len(cells)).read_seconds(name)
+        return times, self._read_offsets(name, times)
+
+    def _read_offsets(self, name: str, times: NDArray[np.float64]) -> NDArray[np.float64]:
+        zone = self._pair[0].training.inherit_cells(self._source, name).timezone
+        offsets, start = np.zeros(len(times)), 0
+        for piece in self.rows.pieces:
+            rows, start = slice(start, start + len(piece)), start + len(piece)
+            cells = piece[name] if name in piece.schema.names else pa.chunked_array([], pa.null())
+            offsets[rows] = find_offsets(cells, times[rows], zone)
+        return offsets
 
     def _add_column(self, name: str, cells: pa.ChunkedArray) -> None:
         rows = self.rows

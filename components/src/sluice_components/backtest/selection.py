@@ -40,6 +40,7 @@ _USE_NEW_ROWS: Final = "Use newer rows, or set `reserve` in the project file and
 _VOUCH: Final = "If it has not seen these rows, pass --assume-unseen."
 _RESERVE: Final = " Otherwise, set `reserve` and backtest on the project's source."
 _IMPORT_AGAIN: Final = " To prove it, import the model with --training-data or --trained-until."
+_ADD_CUTOFF: Final = " To prove it, import it with --trained-until, and backtest on later rows."
 
 
 class RowSelection:
@@ -130,7 +131,8 @@ class RowSelection:
         if is_vouched:
             self.notes += [f"{who} {one}. The rows are assumed unseen." for one in seen.unknown]
         else:
-            other = _RESERVE if model.project else _IMPORT_AGAIN * (not model.matcher.has_cutoff)
+            again = _ADD_CUTOFF if model.matcher.record.indexes else _IMPORT_AGAIN
+            other = _RESERVE if model.project else again * (not model.matcher.has_cutoff)
             doubts += [f"{who} {one}. {_VOUCH}{other}" for one in seen.unknown]
         for bias in seen.biases:
             self.prevent_verdict(f"{who} {bias}. {_USE_NEW_ROWS}")

@@ -2,11 +2,15 @@
 
 import pickle
 
+import numpy as np
+import pandas as pd
 import pytest
 import sluice
 from sklearn.ensemble import RandomForestRegressor
 from sklearn.linear_model import Ridge
 from sluice.errors import InvalidInputError, SluiceWarning
+from sluice_components.backtest.scoring import score_table
+from sluice_components.project.source import Source
 from sluice_package.package import ModelPackage
 from support.cli.command_line import sluice as run_sluice
 from support.models import backtests
@@ -42,6 +46,38 @@ def test_a_cut_off_date_proves_only_rows_with_a_later_time(package):
     assert any("any earlier row" in note for note in found.notes)
     assert not found.against_safe
     assert "no time" in score(model, NEW).against_safe[0]
+
+
+def test_repeated_inputs_get_advice_that_proves_the_rows_unseen(package):
+    rows = ROWS.round(dict.fromkeys(INPUTS, 0))
+    old, new = rows[:480], rows[500:]
+    with pytest.warns(SluiceWarning):
+        hashed, dated = [
+            package(sample=NEW, training_data=old[INPUTS], to=name, **keys)
+            for name, keys in {"hashed": {}, "dated": {"trained_until": "2024-01-20"}}.items()
+        ]
+
+    (advice,) = score(hashed, new, time="at").against_safe
+
+    assert "--training-data" not in advice
+    assert "--trained-until, and backtest on later rows" in advice
+    assert not score(dated, new, time="at").against_safe
+    assert not score(hashed, new, assume_unseen=True).against_safe
+
+
+@pytest.mark.parametrize("form", ["csv", "parquet", "declared"])
+def test_days_begin_at_local_midnight(package, form):
+    local = pd.Series(pd.date_range("2024-06-03", "2024-06-06", len(NEW) + 1)[:-1], NEW.index)
+    times = local.dt.floor("s")
+    rows = NEW.assign(at=times if form == "declared" else times.dt.tz_localize("America/Denver"))
+    (rows.to_parquet if form == "parquet" else rows.to_csv)("table")
+    source = Source(path="table", timezone="America/Denver" if form == "declared" else None)
+    job = backtests.build_job(package(), time="at", assume_unseen=True, base=".")
+
+    found = score_table(job, source)
+
+    assert len(np.unique(found.build_table(found.stable).times // 86_400)) == 3
+    assert found.times[0] == pd.Timestamp("2024-06-03 06:00").timestamp()
 
 
 def test_a_sample_with_training_rows_gets_a_warning(package):
