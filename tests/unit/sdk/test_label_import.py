@@ -1,32 +1,40 @@
 """Incremental imports from a database, a folder and a Delta table into a real ledger."""
 
+import json
 import signal
 import sqlite3
 import subprocess
 import sys
 import time
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
+from datetime import timedelta
 
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 import sluice
 from deltalake import DeltaTable, write_deltalake
 from sluice import SluiceWarning, Submission
-from sluice.services.labels.incremental import query_reader, run, sender
+from sluice.services.labels.incremental import query_reader, recent_rows, run, sender
 from sluice.services.labels.incremental.progress import Part
 from sluice_cli.commands.ledger import app
 from sluice_ledger.errors import StoreError
-from sluice_ledger.label_health import list_failed_imports
+from sluice_ledger.label_health import list_failed_imports, read_arrivals
 from sluice_ledger.label_parser import parse_number
+from sluice_ledger.monitoring import Document
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
 from support.file_size_limit import limit_file_size
-from support.ledger.rows import answered
+from support.ledger.rows import answered, truth
 from typer.testing import CliRunner
 
 pytestmark = pytest.mark.filterwarnings("error::sluice.SluiceWarning")
+
+
+def to_table(rows):
+    return pa.table(list(zip(*rows, strict=True)), names=["request_id", "label", "changed_at"])
 
 
 class Site:
@@ -34,7 +42,7 @@ class Site:
 
     def __init__(self, folder, ledger):
         self.folder, self.ledger, self.client = folder, ledger, sluice.Client(home=folder)
-        self.path = folder / "warehouse.db"
+        self.path, self.query = folder / "warehouse.db", "outcome"
         self.execute('CREATE TABLE outcome (request_id, label, "Changed At")')
 
     def execute(self, statement):
@@ -45,8 +53,15 @@ class Site:
         with closing(sqlite3.connect(self.path)) as connection, connection:
             connection.executemany("INSERT INTO outcome VALUES (?, ?, ?)", rows)
 
+    def use_folder(self):
+        self.path, self.query = self.folder / "exports", ""
+        self.path.mkdir()
+
+    def export(self, name, *rows):
+        pq.write_table(to_table(rows), self.path / f"{name}.parquet")
+
     def load(self, **options):
-        options = {"query": "outcome", "watermark": "changed_at"} | options
+        options = {"query": self.query, "watermark": "changed_at"} | options
         return self.client.import_labels(self.path, **options)
 
     def fail(self, code, **options):
@@ -136,7 +151,7 @@ def test_a_late_commit_is_found_although_an_update_keeps_the_count_equal(site):
     site.load()
     site.execute("""UPDATE outcome SET label = 0, "Changed At" = 20 WHERE request_id = 'r7'""")
     site.add(("r9", 0, 7))
-    assert site.load() == Submission(new=1, corrected=1, duplicate=1)
+    assert site.load() == Submission(new=1, corrected=1)
 
 
 def test_changes_at_the_latest_watermark_are_found_although_no_count_grows(site):
@@ -145,7 +160,7 @@ def test_changes_at_the_latest_watermark_are_found_although_no_count_grows(site)
     site.execute("UPDATE outcome SET label = 0 WHERE request_id = 'r0'")
     site.execute("DELETE FROM outcome WHERE request_id = 'r1'")
     site.add(("r4", 0, "2026-03-01"))
-    assert (site.load(), site.load()) == (Submission(new=1, corrected=1, duplicate=2), Submission())
+    assert (site.load(), site.load()) == (Submission(new=1, corrected=1), Submission())
 
 
 def test_a_table_whose_watermark_starts_again_is_read_again(site):
@@ -365,7 +380,7 @@ def test_a_delta_table_gives_appended_updated_and_late_rows(site):
     with pytest.warns(SluiceWarning, match="1 row that arrived behind"):
         assert append(["r3"], 1, 0) == Submission(new=1)
     DeltaTable(site.path).optimize.compact()
-    assert (site.load(query=""), site.labels) == (Submission(duplicate=4), {0: 0, 1: 0, 2: 0, 3: 1})
+    assert (site.load(query=""), site.labels) == (Submission(), {0: 0, 1: 0, 2: 0, 3: 1})
 
 
 def test_a_schedule_reads_new_files_and_continues_after_a_failure(site, monkeypatch):
@@ -415,3 +430,107 @@ def test_a_full_disk_fails_the_import_and_the_next_run_loses_nothing(site):
         site.load()
     assert "disk" in str(caught.value)
     assert (site.load(), len(site.labels)) == (Submission(new=40), 40)
+
+
+@pytest.mark.parametrize("watermark", ["changed_at", ""])
+def test_a_row_that_is_read_again_does_not_undo_a_manual_correction(site, watermark):
+    site.add(*((f"r{n}", 1, 5) for n in range(4)))
+    site.load(watermark=watermark, correct=True)
+    site.ledger.take_labels([truth("r2", "0", correction=True)])
+    site.execute("DELETE FROM outcome WHERE request_id = 'r0'")
+    for label in (0, 1):
+        site.execute(f"UPDATE outcome SET label = {label} WHERE request_id = 'r3'")
+        assert site.load(watermark=watermark, correct=True) == Submission(corrected=1)
+    assert site.labels == {0: 1, 1: 1, 2: 0, 3: 1}
+
+
+@pytest.mark.parametrize("remembered", [100, 3])
+@pytest.mark.parametrize("change", ["compact", "delete"])
+def test_expired_labels_in_a_rewritten_file_are_not_late(tmp_path, monkeypatch, remembered, change):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", remembered)
+    now, lake = time.time() - 50 * 86_400, tmp_path / "lake"
+    with SqliteLedger(tmp_path / "ledger.db", lambda: now) as ledger:
+        site = Site(tmp_path, ledger)
+        for ids in (range(10), range(10, 20)):
+            ledger.append_predictions(answered(f"r{n}") for n in ids)
+            write_deltalake(lake, to_table((f"r{n}", 1, n) for n in ids), mode="append")
+        source = run.parse_label_source({"path": str(lake)}, None)
+        run.import_labels(ledger, run.LabelImport(source=source, watermark="changed_at"))
+        now, site.path, site.query = time.time(), lake, ""
+        site.client.set_retention(30)
+        ledger.expire(timedelta(days=30))
+        table = DeltaTable(lake)
+        table.optimize.compact() if change == "compact" else table.delete("changed_at = 4")
+        assert (site.load(), read_arrivals(ledger, now).late) == (Submission(), 0)
+        write_deltalake(lake, to_table([("expired", 1, 20)]), mode="append")
+        with pytest.warns(SluiceWarning, match="after 30 days"):
+            site.load()
+        assert read_arrivals(ledger, now).late == 1
+
+
+def test_rows_older_than_the_remembered_ones_add_labels_but_replace_none(site, monkeypatch):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    site.add(*((f"r{n}", 1, n) for n in range(8)))
+    site.load()
+    site.ledger.take_labels([truth("r1", "0", correction=True)])
+    site.add(("r8", 0, 2))
+    with pytest.warns(SluiceWarning) as caught:
+        assert site.load() == Submission(new=1, duplicate=4)
+    assert "kept 1 label" in str(caught[-1].message)
+    assert (site.labels[1], site.problems) == (0, [])
+    assert site.load(full=True).corrected == 1
+
+
+def test_an_added_file_corrects_a_label_however_old_its_watermark_is(site, monkeypatch):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    site.use_folder()
+    site.export("north", *((f"r{n}", 1, n) for n in range(8)))
+    site.load()
+    site.export("south", ("r0", 0, 1))
+    with pytest.warns(SluiceWarning, match="behind"):
+        assert site.load() == Submission(corrected=1)
+
+
+@pytest.mark.parametrize("full", [False, True])
+def test_an_interruption_does_not_change_which_rows_replace_labels(site, monkeypatch, full):
+    def fail(*_args, **_options):
+        raise StoreError("the connection was lost", code="DatabaseFailed")
+
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    site.use_folder()
+    site.export("first", *((f"r{n}", 1, n) for n in range(8)))
+    site.load()
+    site.ledger.take_labels([truth(one, "0", correction=True) for one in ("r1", "r7")])
+    (site.path / "first.parquet").unlink()
+    site.export("second", *((f"r{n}", 1, n) for n in range(1, 9)))
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", fail)
+        site.fail("DatabaseFailed", full=full)
+    with nullcontext() if full else pytest.warns(SluiceWarning, match="kept 1 label"):
+        site.load()
+    assert (site.labels[1], site.labels[7], site.labels[8]) == (full, full, 1)
+
+
+def test_progress_without_remembered_rows_is_continued(site, monkeypatch):
+    stored = json.dumps(
+        {
+            "columns": {"request_id": "request_id", "label": "label", "watermark": "Changed At"},
+            "parts": [
+                {"key": "1", "rows": 2, "rank": 1.0, "checksum": 23927489452505820321},
+                {"key": "3", "rows": 2, "rank": 3.0, "checksum": 22695166148800997196},
+            ],
+        }
+    )
+    site.add(*((f"r{n}", 1, n) for n in range(4)))
+    site.ledger.take_labels([truth("r0", "0"), *(truth(f"r{n}", "1") for n in range(1, 4))])
+    get = SqliteLedger.get_document
+
+    def get_stored(ledger, key):
+        is_progress = key.kind == "label-import" and len(key.name) == 32
+        return get(ledger, key) or (Document(body=stored, version=0) if is_progress else None)
+
+    monkeypatch.setattr(SqliteLedger, "get_document", get_stored)
+    assert site.load() == Submission()
+    site.add(("r4", 1, 0))
+    with pytest.warns(SluiceWarning):
+        assert (site.load().new, site.labels[0]) == (1, 0)

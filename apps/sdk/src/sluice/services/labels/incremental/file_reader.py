@@ -17,7 +17,7 @@ from sluice_components.table.lake_file import LakeFile
 from sluice_components.table.read import choose_type, find_columns
 
 from sluice.services.labels.incremental.columns import ColumnMatcher
-from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
+from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part, find_top_rank
 from sluice.services.labels.incremental.staging import Changes, StagedRows
 from sluice.services.labels.thousands import ThousandsReader
 
@@ -32,7 +32,7 @@ def read_files(
         LedgerError: A file has other columns.
     """
     known = {one.key: one for one in before if one.sent == POSITIONS}
-    watermark, older = max((one.rank for one in before), default=NO_RANK), 0
+    watermark, older = find_top_rank(before), 0
 
     def read() -> Iterator[pa.Table]:
         nonlocal older
@@ -56,7 +56,16 @@ def read_files(
         known.get(key) or found.get(at, Part()).model_copy(update={"key": key})
         for at, key in enumerate(keys)
     ]
-    return Changes(parts=parts, behind=max(older - sum(one.rows for one in replaced), 0))
+    added = [one for one in parts if one.key not in known]
+    if replaced and sum(one.checksum for one in added) == sum(one.checksum for one in replaced):
+        sent = min(one.sent for one in replaced)  # a compaction has only moved rows
+        for part in added:
+            part.sent = max(part.sent, sent)
+    return Changes(
+        parts=parts,
+        behind=max(older - sum(one.rows for one in replaced), 0),
+        may_repeat=bool({one.key for one in before}.difference(keys)),
+    )
 
 
 def _identify(file: TableFile) -> str:

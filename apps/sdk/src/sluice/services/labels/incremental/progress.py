@@ -1,11 +1,12 @@
 """What an import has submitted. The ledger stores it, so it is restored with the labels."""
 
-from typing import Final
+from collections.abc import Iterable
+from typing import Final, Generic
 
 from pydantic import BaseModel
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind, MonitoringStore
-from sluice_ledger.own_documents import parse_document
+from sluice_ledger.own_documents import Model, parse_document
 
 POSITIONS: Final = 1 << 32
 """A hash of its request ID gives each row a position below this. Rows are sent in that order."""
@@ -29,32 +30,45 @@ class Part(BaseModel):
     """The ledger has acknowledged all rows before this position."""
 
 
+def find_top_rank(parts: Iterable[Part]) -> float:
+    """Return the highest rank in any part."""
+    return max((one.rank for one in parts), default=NO_RANK)
+
+
 class Progress(BaseModel):
     """The parts of a source, as the last run has seen them."""
 
     columns: dict[str, str] = {}
     """The source's name for each column that is used."""
     parts: list[Part] = []
+    may_repeat: bool = False
+    """Whether the unfinished parts replace earlier ones, and so may have submitted rows."""
+
+    def advance(self, position: int) -> "Progress":
+        """Return the progress after all rows before a position have been acknowledged."""
+        parts = [one.model_copy(update={"sent": max(one.sent, position)}) for one in self.parts]
+        may_repeat = self.may_repeat and position < POSITIONS
+        return self.model_copy(update={"parts": parts, "may_repeat": may_repeat})
 
 
-class ProgressStore:
-    """Loads and saves the progress of one import."""
+class ImportDocument(Generic[Model]):
+    """Loads and saves a document of one import."""
 
-    def __init__(self, ledger: MonitoringStore, name: str) -> None:
+    def __init__(self, ledger: MonitoringStore, name: str, model: type[Model]) -> None:
         self._ledger = ledger
         self._key = DocumentKey(kind=DocumentKind.LABEL_IMPORT, deployment=NO_DEPLOYMENT, name=name)
         found = ledger.get_document(self._key)
         self._version = found.version if found else 0
         self.is_new = found is None
-        self.loaded = parse_document(Progress, found.body if found else None)
+        self.loaded = parse_document(model, found.body if found else None)
 
-    def save(self, progress: Progress) -> None:
-        """Replace the stored progress.
+    def save(self, content: Model) -> None:
+        """Replace the stored document.
 
         Raises:
             LedgerError: Another run has changed it, and may have read newer labels.
         """
-        body = progress.model_dump_json(exclude_defaults=True)
+        body = content.model_dump_json(exclude_defaults=True)
         if (version := self._ledger.put_document(self._key, body, self._version)) is None:
             raise LedgerError(
                 "another process is importing the same labels, so this one has stopped",

@@ -34,8 +34,14 @@ from sluice.services.labels.file_submission import (
 )
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.file_reader import read_files
-from sluice.services.labels.incremental.progress import Progress, ProgressStore
+from sluice.services.labels.incremental.progress import (
+    POSITIONS,
+    ImportDocument,
+    Progress,
+    find_top_rank,
+)
 from sluice.services.labels.incremental.query_reader import read_query
+from sluice.services.labels.incremental.recent_rows import RecentRows
 from sluice.services.labels.incremental.sender import ImportReport, send_labels
 from sluice.services.labels.incremental.staging import stage_rows
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
@@ -84,7 +90,8 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     place = digest_json(address)[-16:]
     options = [request.source.title, request.watermark, request.correct, request.deployment]
     name = place + digest_json(options)[-16:]
-    store = ProgressStore(ledger, name)
+    store = ImportDocument(ledger, name, Progress)
+    recent_store = ImportDocument(ledger, f"{name}-recent", RecentRows)
 
     def record_rejections(report: ImportReport) -> None:
         if count := report.counts["rejected"] + report.counts["contradicting"]:
@@ -95,7 +102,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
             report_import(ledger, _REJECTED + name, problem, time.time())
 
     try:
-        report = _run(ledger, request, store, record_rejections)
+        report = _run(ledger, request, store, recent_store, record_rejections)
     except KNOWN_ERRORS as error:
         code = getattr(error, "code", type(error).__name__)  # its message may quote data
         if not store.is_new and code != "ConcurrentImport":
@@ -116,7 +123,8 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
 def _run(
     ledger: Ledger,
     request: LabelImport,
-    store: ProgressStore,
+    store: ImportDocument[Progress],
+    recent_store: ImportDocument[RecentRows],
     before_save: Callable[[ImportReport], None],
 ) -> ImportReport:
     source, before = request.source, Progress() if request.full else store.loaded
@@ -132,17 +140,31 @@ def _run(
                 hint="number the rows from 0 (nothing was submitted)",
                 code="OneBasedRowIndex",
             )
-        progress = Progress(columns=columns.names, parts=changes.parts)
+        progress = Progress(
+            columns=columns.names,
+            parts=changes.parts,
+            may_repeat=changes.may_repeat or before.may_repeat,
+        )
+        recent = recent_store.loaded
+        if request.full or recent_store.is_new:
+            finished = (one for one in before.parts if one.sent == POSITIONS)
+            recent_store.save(recent := RecentRows(floor=find_top_rank(finished)))
+        staged.add_recent(recent.to_table())
+        top_rank = find_top_rank(changes.parts)
         correct = request.correct or bool(request.watermark)
         report = send_labels(
             ledger,
             staged,
             progress,
             store,
+            floor=min(recent.floor, top_rank),
             correct=correct,
             deployment=request.deployment,
             before_save=before_save,
         )
+        if (updated := recent.add_staged(staged, top_rank)) != recent:
+            recent_store.save(updated)
+        store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
     return report
 
@@ -154,6 +176,11 @@ def _warn_about(report: ImportReport) -> None:
         warn(f"skipped {format_count(counts['empty'], 'row')} without a request_id or a label")
     if counts["behind"]:
         warn(f"imported {format_count(counts['behind'], 'row')} that arrived behind the watermark")
+    if counts["kept"]:
+        warn(
+            f"kept {format_count(counts['kept'], 'label')} for which an old row of the source has"
+            " another value; to replace a label, raise the watermark of its row"
+        )
     if report.retention_days:
         warn(explain_expiry("labels", report.retention_days))
     elif counts["unanswered"] == counts["new"] > 0 == counts["known"] + counts["unsampled"]:

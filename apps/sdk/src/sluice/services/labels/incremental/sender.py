@@ -2,8 +2,8 @@
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
 from operator import itemgetter
 from typing import Any, Final
@@ -16,8 +16,8 @@ from sluice_ledger.records import Label
 from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
-from sluice.services.labels.incremental.progress import POSITIONS, Progress, ProgressStore
-from sluice.services.labels.incremental.staging import StagedRows
+from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, ImportDocument, Progress
+from sluice.services.labels.incremental.staging import SUBMITTED, StagedRows
 from sluice.services.labels.outcome_files import parse_label
 from sluice.services.labels.table_file import TableRow
 
@@ -51,6 +51,15 @@ class ImportReport:
         self.first_id = self.first_id or labels[0].request_id
         self.retention_days = result.retention_days or self.retention_days
 
+    def add_repeated(self, labels: Sequence[Label], result: BatchResult) -> None:
+        """Add the outcome for labels that may since have expired or been corrected."""
+        self.counts.update(
+            new=result.new, known=result.known, erased=result.erased, kept=result.contradicting
+        )
+        for one in result.refused:
+            if one.code != "UnknownRequestId":
+                self.reject(1, f"{labels[one.index].request_id}: {one.reason}")
+
     def reject(self, count: int, *reasons: str) -> None:
         """Count invalid labels."""
         self.counts["rejected"] += count
@@ -61,8 +70,9 @@ def send_labels(
     ledger: Ledger,
     staged: StagedRows,
     progress: Progress,
-    store: ProgressStore,
+    store: ImportDocument[Progress],
     *,
+    floor: float,
     correct: bool,
     deployment: str,
     before_save: Callable[[ImportReport], None],
@@ -70,41 +80,40 @@ def send_labels(
     """Submit what the ledger lacks. After a crash, it ignores the batch that is sent again.
 
     Later runs skip the rows before a saved position, so `before_save` must record their problems.
+    The caller saves the last position. A repeated row below the rank `floor` cannot be recognized,
+    so it can only add a missing label to a stored prediction.
 
     Raises:
         LedgerError: The ledger is unavailable, or another run has started.
     """
     report, sent = ImportReport(), [one.sent for one in progress.parts]
-
-    def save(position: int) -> None:
-        before_save(report)
-        for part in progress.parts:
-            part.sent = max(part.sent, position)
-        store.save(progress)
+    floor = floor if progress.may_repeat else NO_RANK
 
     if (start := min(sent, default=POSITIONS)) < POSITIONS:
-        due, batches = (
-            _select_due(staged.iterate(start), sent, report, deployment, correct=correct),
-            0,
-        )
+        ends = {SUBMITTED: POSITIONS, **dict(enumerate(sent))}
+        due = _select_due(staged.iterate(start), ends, report, deployment, correct=correct)
+        batches = 0
         while batch := list(islice(due, BATCH)):
             if batches % (len(sent) // _PARTS_PER_BATCH + 1) == 0:
-                save(batch[0][0])
-            labels = [label for _, label in batch]
-            report.add(labels, ledger.take_labels(labels))
+                before_save(report)
+                store.save(progress.advance(batch[0][0]))
+            if labels := [one for _, rank, one in batch if rank >= floor]:
+                report.add(labels, ledger.take_labels(labels))
+            if labels := [replace(one, correction=False) for _, rank, one in batch if rank < floor]:
+                report.add_repeated(labels, ledger.take_labels(labels, answered_only=True))
             batches += 1
-    save(POSITIONS)
+    before_save(report)
     return report
 
 
 def _select_due(
     rows: Iterator[tuple[Any, ...]],
-    sent: Sequence[int],
+    sent: Mapping[int, int],
     report: ImportReport,
     deployment: str,
     *,
     correct: bool,
-) -> Iterator[tuple[int, Label]]:
+) -> Iterator[tuple[int, float, Label]]:
     now = time.time()
     for (position, request, row, own), versions in groupby(rows, itemgetter(0, 1, 2, 3)):
         rank, part, label, subject = next(versions)[4:]
@@ -131,11 +140,12 @@ def _select_due(
                 "deployment": own,
             }
             yield from (
-                (position, one) for one in _parse(cells, report, deployment, correct=correct)
+                (position, rank, one) for one in _parse(cells, report, deployment, correct=correct)
             )
         else:
             yield (
                 position,
+                rank,
                 Label(
                     request_id=request,
                     row=0,

@@ -14,7 +14,10 @@ from sluice_ledger.errors import LedgerError
 from sluice.services.labels.incremental.columns import SCHEMA
 from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
 
+SUBMITTED: Final = -1
 _MEMORY_BYTES: Final = 256 << 20
+_KEY: Final = 'HASH(request_id, "row", deployment)'
+_HASH: Final = 'HASH(request_id, "row", label, subject, deployment, rank)'
 _SURE_ROWS: Final = 100
 """This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
 
@@ -27,6 +30,8 @@ class Changes:
     """All parts of the source. The column `part` of a staged row is an index into this list."""
     behind: int = 0
     """The rows that have appeared with a watermark from before the last run's."""
+    may_repeat: bool = True
+    """Whether the parts to send replace earlier ones."""
 
 
 class StagedRows:
@@ -51,8 +56,7 @@ class StagedRows:
         """Return the parts that have rows. One that equals an earlier part keeps its position."""
         sent = {one.checksum: one.sent for one in before}
         found = self._select(
-            f"SELECT {self._part}, COUNT(*), MAX(rank),"
-            ' SUM(HASH(request_id, "row", label, subject, deployment, rank)) FROM staged'
+            f"SELECT {self._part}, COUNT(*), MAX(rank), SUM({_HASH}) FROM staged"
             " GROUP BY 1 ORDER BY 1"
         )
         return {
@@ -72,15 +76,31 @@ class StagedRows:
         )
         return not first and (second or 0) >= _SURE_ROWS
 
+    def add_recent(self, rows: pa.Table) -> None:
+        """Store the rows of `RecentRows`, for the two methods below."""
+        self._session.add_table("recent", rows)
+
+    def find_newest(self, count: int, top_rank: float) -> pa.Table:
+        """Return the newest of the staged rows and of the recent ones for other labels."""
+        replaced = f"SELECT {_KEY} FROM staged WHERE {_KEY} IN (SELECT key FROM recent)"
+        return self._session.read(
+            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged UNION ALL"
+            f" SELECT * FROM recent WHERE rank <= {_quote(top_rank)}"
+            f" AND key NOT IN ({replaced}) ORDER BY rank DESC, hash LIMIT {count}"
+        ).read_all()
+
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
         """Yield the position, ID, row, deployment, rank, part, label and subject from a position.
+
+        The part of a recent row is `SUBMITTED`.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
         """
+        part = f"IF({_HASH} IN (SELECT hash FROM recent), {SUBMITTED}, {self._part})"
         return self._select(
             f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", deployment, rank,'
-            f" {self._part}, label, subject FROM staged WHERE place >= {start}"
+            f" {part}, label, subject FROM staged WHERE place >= {start}"
             " ORDER BY 1, 2, 3, 4, 5 DESC"
         )
 
