@@ -14,6 +14,7 @@ _OFFSET: Final = (
     r"(?P<sign>[-+])(?P<hours>[0-9]{1,2}?):?(?P<minutes>[0-9]{2})?\s*$"
 )
 _UTC: Final = frozenset({None, "UTC", "Etc/UTC", "+00:00"})
+_SAMPLE_ROWS: Final = 2**10
 _QUARTER_HOUR: Final = 900
 """Clocks change only at multiples of this many seconds."""
 _FARTHEST: Final = 2**32
@@ -39,15 +40,18 @@ def find_offsets(
         with suppress(KeyError, ValueError):  # a file can name an unknown zone
             local = utc.tz_localize("UTC").tz_convert(zone).tz_localize(None)
             offsets = (local - utc).total_seconds().to_numpy()[places]
-    if pa.types.is_string(cells.type):
+    if pa.types.is_string(cells.type) and _has_offsets(cells):
         written = _read_offsets(cells)
         offsets = np.where(written == 0, offsets, written)
     return offsets
 
 
+def _has_offsets(text: pa.ChunkedArray) -> bool:
+    samples = (one[:: max(len(text) // _SAMPLE_ROWS, 1)] for one in text.chunks)
+    return any(pc.any(pc.match_substring_regex(one, _OFFSET)).as_py() for one in samples)
+
+
 def _read_offsets(text: pa.ChunkedArray) -> NDArray[np.float64]:
-    if not pc.any(pc.match_substring(text, ":")).as_py():  # dates need no slow regex
-        return np.zeros(len(text))
     sign, hours, minutes = pc.extract_regex(text, _OFFSET).flatten()
     hours, minutes = (pc.utf8_lpad(one, 1, "0").cast(pa.float64()) for one in (hours, minutes))
     seconds: NDArray[np.float64] = np.nan_to_num(

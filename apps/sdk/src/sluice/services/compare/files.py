@@ -19,6 +19,7 @@ from sluice_components.table.read import choose_type, find_filled_rows
 from sluice_components.table.stream import iter_pieces
 
 _EVIDENCE_ROWS: Final = 256
+_FIRST_ROWS: Final = 2**12
 
 
 def list_files(address: str) -> list[TableFile]:
@@ -97,7 +98,8 @@ def _parse(text: pa.ChunkedArray, stated: TableFormat) -> pa.ChunkedArray:
 
 
 def _has_fractions(text: pa.ChunkedArray, stated: TableFormat) -> bool:
-    """Return whether the cells have fractions whose point cannot separate thousands."""
+    """Return whether the first cells have fractions whose point cannot separate thousands."""
+    text = text[:_FIRST_ROWS]
     with suppress(pa.ArrowInvalid):
         numbers = _parse(text, stated)
         fractions = text.filter(pc.greater(numbers, pc.floor(numbers)))
