@@ -1,5 +1,6 @@
 """Incremental imports from a database, a folder and a Delta table into a real ledger."""
 
+import gzip
 import json
 import signal
 import sqlite3
@@ -8,7 +9,8 @@ import sys
 import time
 from contextlib import closing, nullcontext
 from dataclasses import replace
-from datetime import timedelta
+from datetime import date, timedelta
+from decimal import Decimal
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -534,3 +536,121 @@ def test_progress_without_remembered_rows_is_continued(site, monkeypatch):
     site.add(("r4", 1, 0))
     with pytest.warns(SluiceWarning):
         assert (site.load().new, site.labels[0]) == (1, 0)
+
+
+def test_a_late_commit_is_found_after_a_busy_run_and_a_quiet_one(site, monkeypatch):
+    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 5)
+    site.add(*((f"r{n}", 1, 10 * n) for n in range(20)))
+    site.load()
+    site.add(("r20", 1, 200))
+    site.load()
+    site.execute("""UPDATE outcome SET label = 0, "Changed At" = 185 WHERE request_id = 'r17'""")
+    assert site.load().corrected == 1
+
+
+@pytest.mark.parametrize("is_one_run", [True, False])
+@pytest.mark.parametrize(
+    "marks",
+    [
+        ("2026-10-25 02:40:00+02:00", "2026-10-25 02:10:00+01:00"),
+        ("2026-10-25T08:00:00", "2026-10-25 09:00:00"),
+    ],
+)
+def test_times_as_text_in_several_formats_are_refused_with_a_remedy(site, marks, is_one_run):
+    site.add(("r0", 1, marks[0]))
+    if not is_one_run:
+        site.load()
+    site.add(("r0", 0, marks[1]))
+    message = site.fail("InvalidWatermark")
+    column = "strftime('%Y-%m-%d %H:%M:%f', Changed At) AS Changed At"
+    assert all(one in message for one in (*marks, column))
+    query = (
+        """SELECT request_id, label, strftime('%Y-%m-%d %H:%M:%f', "Changed At") w FROM outcome"""
+    )
+    site.load(query=query, watermark="w")
+    assert site.labels == {0: 0}
+
+
+def test_another_query_on_the_same_database_does_not_clear_a_failure(site):
+    site.add(("r0", "unsure", 1))
+    site.fail("RecordsRejected")
+    site.load(query="SELECT 'r1' AS request_id, 1 AS label, 1 AS changed_at")
+    assert site.problems == ["ImportFailed"]
+
+
+@pytest.mark.parametrize(
+    "repair", ["""UPDATE outcome SET "Changed At" = 6""", "DELETE FROM outcome"]
+)
+def test_a_watermark_in_the_future_has_no_effect_once_it_is_repaired(site, repair):
+    site.add(*((f"r{n}", 1, n) for n in range(5)))
+    site.load()
+    site.add(("r5", 1, 9999))
+    site.load()
+    site.execute(f"{repair} WHERE request_id = 'r5'")
+    for n in range(7, 10):
+        site.add((f"r{n}", 1, n))
+        assert site.load().new == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("2.jsonl", b""),
+        ("2.json", b"[]\n"),
+        ("2.csv", b"\n"),
+        ("2.jsonl.gz", gzip.compress(b"", mtime=0)),
+        ("2.jsonl", b'{"request_id": "r1"}\n'),
+    ],
+    ids=["empty", "list", "blank", "compressed", "nulls-omitted"],
+)
+def test_an_export_without_labels_blocks_no_others(site, name, content):
+    site.use_folder()
+    (site.path / name).write_bytes(content)
+    (site.path / "3.jsonl").write_text('{"request_id": "r0", "label": 1, "changed_at": 3}\n')
+    assert (site.load(), site.load()) == (Submission(new=1), Submission())
+
+
+def test_json_rows_without_a_label_are_skipped_unless_no_file_has_the_column(site):
+    site.use_folder()
+    (site.path / "1.json").write_text('{"request_id": "r0", "changed_at": 1}\n{"request_id": "r2"}')
+    assert "no column label" in site.fail("MissingColumn")
+    (site.path / "2.json").write_text('[{"request_id": "r1", "label": 1, "changed_at": 2}]')
+    with pytest.warns(SluiceWarning, match="skipped 1 row"):
+        assert site.load() == Submission(new=1)
+
+
+def test_an_emptied_delta_table_has_no_labels_and_keeps_its_progress(site):
+    site.path, site.query, rows = site.folder / "lake", "", [("r0", 1, 1), ("r1", 0, 2)]
+    write_deltalake(site.path, to_table(rows))
+    site.load()
+    DeltaTable(site.path).delete()
+    assert (site.load(), site.problems) == (Submission(), [])
+    write_deltalake(site.path, to_table([*rows, ("r2", 0, 3)]), mode="append")
+    assert site.load() == Submission(new=1)
+
+
+@pytest.mark.parametrize("marks", [(date(2026, 3, 1), 20260302), (7, date(2026, 3, 1))])
+def test_a_watermark_that_changes_between_times_and_numbers_is_refused(site, marks):
+    site.use_folder()
+    site.export("day", ("r0", 1, marks[0]))
+    site.load()
+    site.export("day", ("r0", 0, marks[1]))
+    assert "--full" in site.fail("InvalidWatermark").replace("full=True", "--full")
+    assert site.load(full=True) == Submission(corrected=1)
+
+
+def test_long_integers_are_compared_exactly(site):
+    nanoseconds = 1_790_000_000_000_000_000
+    site.add(("r0", 0, nanoseconds + 2), ("r0", 1, nanoseconds - 1))
+    assert (site.load(), site.labels) == (Submission(new=1), {0: 0})
+    site.add(("r0", 1, nanoseconds + 3))
+    assert (site.load(), site.load()) == (Submission(corrected=1), Submission())
+
+
+@pytest.mark.parametrize("options", [[], ["--incremental"]])
+def test_a_whole_decimal_is_the_same_request_id_as_its_integer(site, options):
+    site.ledger.append_predictions([answered("700"), answered("7.50")])
+    site.use_folder()
+    site.export("day", (Decimal("700.00"), 1, 1), (Decimal("7.50"), 1, 1))
+    command = ["label", str(site.path / "day.parquet"), f"--home={site.folder}", *options]
+    assert CliRunner().invoke(app, command).stdout == "2 new labels\n"

@@ -2,9 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial
 from importlib import import_module
 from pathlib import Path
+from typing import Final
 
 from pyarrow.fs import FileType
 
@@ -17,6 +19,8 @@ from sluice_components.ingest.stores import find_store, is_in_store, refuse_miss
 from sluice_components.ingest.table_log import name_format
 from sluice_components.project.source import Source, SourceKind
 from sluice_components.table.topic_file import TopicFile
+
+_allows_empty: Final = ContextVar("allows_empty", default=False)
 
 
 def find_kind(base: Path | str, source: Source) -> SourceKind:
@@ -101,6 +105,16 @@ def pin_versions(
         yield
 
 
+@contextmanager
+def allow_empty_files() -> Iterator[None]:
+    """List files of 0 bytes like any others, until the block ends."""
+    token = _allows_empty.set(True)
+    try:
+        yield
+    finally:
+        _allows_empty.reset(token)
+
+
 def _list_files(kind: SourceKind, address: str, source: Source) -> Listing:
     try:
         module = import_module(f"sluice_components.ingest.kinds.{kind}")
@@ -108,7 +122,7 @@ def _list_files(kind: SourceKind, address: str, source: Source) -> Listing:
         raise refuse_missing_extra(source.title, kind, error) from error
     listing: Listing = module.list_table(address, source)
     for file in listing.files:
-        if file.size == 0:
+        if file.size == 0 and not _allows_empty.get():
             raise SourceError(
                 f"{file.name}: the file is empty",
                 hint="export it again, or set `path` to another file",

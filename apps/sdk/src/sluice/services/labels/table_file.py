@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from sluice_base.text import Phrase, Text
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.open_source import watch_files
@@ -247,9 +248,20 @@ def _read_records(
                 code="UnsupportedColumnType",
             )
     parser = _RowParser(file, columns, names, ",")
-    texts = (to_text(column).fill_null("").to_pylist() for column in table.columns)
+    texts = (
+        format_cells(name, column).fill_null("").to_pylist()
+        for name, column in zip(names, table.columns, strict=True)
+    )
     for number, *cells in zip(lines.tolist(), *texts, strict=True):
         yield parser.parse(number, cells)
+
+
+def format_cells(name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return a column as text. A request ID that is the decimal 1041.00 becomes `1041`."""
+    texts = to_text(column)
+    if pa.types.is_decimal(column.type) and fold_name(name) == fold_name("request_id"):
+        return pc.replace_substring_regex(texts, r"\.0+$", "")
+    return texts
 
 
 def _require_columns(

@@ -1,7 +1,7 @@
 """Converts the rows of any source to one schema."""
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -10,13 +10,14 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_base.text import Text
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
-from sluice_components.table.arrow_types import has_text, to_text
+from sluice_components.table.arrow_types import has_text
 from sluice_components.table.declared import INVALID_TEXT, find_declared
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.layout import fold_name
 from sluice_ledger.errors import LedgerError
 
-from sluice.services.labels.incremental.progress import NO_RANK
+from sluice.services.labels.incremental.progress import NO_RANK, Progress
+from sluice.services.labels.table_file import format_cells
 from sluice.services.labels.thousands import ThousandsReader
 
 _REQUIRED: Final = ("request_id", "label", "watermark")
@@ -31,10 +32,21 @@ _WATERMARK: Final = r"^(-?[0-9][-+0-9:. TZe]*)?$"
 class ColumnMatcher:
     """Finds the columns in each header, and requires the same ones as before."""
 
-    def __init__(self, watermark: str, before: Mapping[str, str]) -> None:
+    def __init__(self, watermark: str, before: Progress) -> None:
         self._wanted = {name: name for name in _TEXTS} | {"watermark": watermark}
-        self.names = dict(before)
+        self.names = dict(before.columns)
         """The source's name for each column of `SCHEMA` that it has."""
+        self.watermark_kind = before.watermark_kind
+
+    def find(self, header: Sequence[str], name: str) -> list[str]:
+        """Return the columns of a header that match a column of `SCHEMA`."""
+        return [one for one in header if _fold_header(one) == fold_name(self._wanted[name])]
+
+    def list_missing(self, header: Sequence[str], names: Iterable[str]) -> list[str]:
+        """Return the expected names of those columns of `SCHEMA` that a header lacks."""
+        return [
+            self._wanted[one] for one in names if self._wanted[one] and not self.find(header, one)
+        ]
 
     def match(self, title: str, header: Sequence[str]) -> list[str]:
         """Return the columns to read.
@@ -44,7 +56,7 @@ class ColumnMatcher:
         """
         names = {}
         for name, wanted in (one for one in self._wanted.items() if one[1]):
-            found = [one for one in header if _fold_header(one) == fold_name(wanted)]
+            found = self.find(header, name)
             if len(found) > 1:
                 raise LedgerError(
                     f"{title}: the column {wanted} appears twice",
@@ -95,21 +107,36 @@ class ColumnMatcher:
             )
             plain = pc.replace_substring_regex(cells["row"], r"^0(\.0*)?$|\.0*$", "")
             cells["row"] = pc.if_else(is_batch, "", plain)
-        marks = pc.unique(cells["watermark"])
-        if (ranks := _rank_watermarks(marks)) is None:
-            raise LedgerError(
-                f"{title}: the watermark column {self.names['watermark']} must have only numbers,"
-                " or only times such as 2026-03-01 12:00:00",
-                hint="choose a column that increases whenever a label is added or changed",
-                code="InvalidWatermark",
-            )
-        rank = ranks.fill_null(NO_RANK).take(pc.index_in(cells["watermark"], value_set=marks))
+        rank = self._rank_watermarks(title, cells["watermark"])
         rows = pa.table({**cells, "rank": rank, "part": parts}, schema=SCHEMA)
         if (mark := self.names.get("watermark")) and table[mark].null_count:
             return rows.filter(
                 pc.or_(table[mark].is_valid(), table[self.names["label"]].is_valid())
             )
         return rows
+
+    def _rank_watermarks(self, title: str, texts: pa.ChunkedArray) -> pa.ChunkedArray:
+        unique = pc.unique(texts)
+        if (marks := _parse_watermarks(unique)) is None:
+            raise LedgerError(
+                f"{title}: the watermark column {self.names['watermark']} must have only numbers,"
+                " or only times such as 2026-03-01 12:00:00",
+                hint="choose a column that increases whenever a label is added or changed",
+                code="InvalidWatermark",
+            )
+        is_time = pa.types.is_timestamp(marks.type)
+        if marks.null_count < len(marks):
+            kind = "times" if is_time else "numbers"
+            if self.watermark_kind not in {"", kind}:
+                raise LedgerError(
+                    f"{title}: the watermark column {self.names['watermark']} has {kind}, which"
+                    f" cannot be compared with the {self.watermark_kind} of other rows",
+                    hint=Text("use one type for the whole table, and run once with {--full}"),
+                    code="InvalidWatermark",
+                )
+            self.watermark_kind = kind
+        ranks = marks.cast(pa.int64()).cast(pa.float64(), safe=False) if is_time else marks
+        return ranks.fill_null(NO_RANK).take(pc.index_in(texts, value_set=unique))
 
 
 def _is_number(kind: pa.DataType) -> bool:
@@ -131,24 +158,20 @@ def _read_texts(title: str, table: pa.Table, name: str) -> pa.ChunkedArray:
             hint="use one number or UTF-8 string in each cell",
             code="UnsupportedColumnType",
         )
-    # `to_text` chooses the format of a time by the other values in the batch.
-    texts = column.cast(pa.string()) if pa.types.is_timestamp(column.type) else to_text(column)
+    is_time = pa.types.is_timestamp(column.type)  # `format_cells` would vary its format by batch
+    texts = column.cast(pa.string()) if is_time else format_cells(name, column)
     return pc.utf8_trim_whitespace(texts).fill_null("")
 
 
-def _rank_watermarks(texts: pa.Array) -> pa.Array | None:
+def _parse_watermarks(texts: pa.Array) -> pa.Array | None:
     if not pc.all(pc.match_substring_regex(texts, _WATERMARK)).as_py():
         return None
     texts = pc.if_else(pc.equal(texts, ""), None, texts)
     for kind in (pa.float64(), pa.timestamp("us"), pa.timestamp("us", "UTC")):
         with suppress(pa.ArrowInvalid):
             texts[:2].cast(kind)  # a cast that fails for every value is very slow
-            return texts.cast(kind) if kind == pa.float64() else _rank_times(texts.cast(kind))
+            return texts.cast(kind)
     with suppress(ValueError):  # slower, but accepts nanoseconds and a mix of formats
         times = pa.array(pd.to_datetime(texts.to_pandas(), format="ISO8601", utc=True))
-        return _rank_times(times.cast(pa.timestamp("us", "UTC"), safe=False))
+        return times.cast(pa.timestamp("us", "UTC"), safe=False)
     return None
-
-
-def _rank_times(times: pa.Array) -> pa.Array:
-    return times.cast(pa.int64()).cast(pa.float64(), safe=False)

@@ -23,7 +23,7 @@ class Part(BaseModel):
     """Whether the database stores that watermark as a date or a timestamp."""
     rows: int = 0
     rank: float = NO_RANK
-    """The highest watermark, as a number."""
+    """The highest watermark, as the nearest float."""
     checksum: int = 0
     """The sum of the rows' hashes."""
     sent: int = POSITIONS
@@ -40,6 +40,8 @@ class Progress(BaseModel):
 
     columns: dict[str, str] = {}
     """The source's name for each column that is used."""
+    watermark_kind: str = ""
+    """`times` or `numbers`, once a row has had a watermark."""
     parts: list[Part] = []
     may_repeat: bool = False
     """Whether the unfinished parts replace earlier ones, and so may have submitted rows."""

@@ -12,6 +12,7 @@ from contextlib import closing
 from typing import Final, NamedTuple
 
 import pyarrow as pa
+import pyarrow.compute as pc
 from sluice_components.credentials import strip_login
 from sluice_components.ingest.database import create_engine, expand_query, iter_query
 from sluice_components.project.source import Source
@@ -24,9 +25,11 @@ from sluice.services.labels.incremental.staging import Changes, StagedRows
 from sluice.services.labels.thousands import ThousandsReader
 
 OVERLAP_ROWS: Final = 10_000
-"""The newest known rows are read again in every run. Most late commits are among them, and a
-count misses a late row if an update has moved another row out of its range."""
+"""At least this many known rows are read again in every run. Most late commits are among them, and
+a count misses a late row if an update has moved another row out of its range."""
 MAX_RANGES: Final = 48
+_TIME_FORMAT: Final = r"^[-0-9]+([T ])[0-9:.]+(.*)$"
+"""Captures the separator and the UTC offset. Text sorts like time only if they never change."""
 
 
 class TimeLiterals(NamedTuple):
@@ -72,10 +75,14 @@ def read_query(
     for at in range(first, end):
         bound = ranges[at].model_dump(include={"key", "is_time"})
         parts[at] = found.get(at, Part()).model_copy(update=bound)
-    for part in (one for at, one in found.items() if at >= end):
+    parts += (one for at, one in found.items() if at >= end)
+    while parts and not parts[-1].rows:
+        parts.pop()
+    # The last range ends at its newest row, also after a watermark in the future was corrected.
+    for part in parts[max(first, min(end, len(parts) - 1)) :]:
         part.key, part.is_time = staged.find_watermark(part.rank), query.has_times
-        parts.append(part)
-    behind = sum(max(new.rows - old.rows, 0) for old, new in zip(ranges, parts, strict=False))
+    pairs = zip(ranges, parts, strict=False)
+    behind = sum(max(new.rows - old.rows, 0) for old, new in pairs if new.key == old.key)
     return Changes(parts=parts, behind=behind)
 
 
@@ -85,7 +92,7 @@ def _find_first(ranges: list[Part], counts: Counter[int]) -> int:
     if not ranges or (ranges[last].rows and not counts[last] + counts[last + 1]):
         return 0  # the highest watermark has fallen, as in a table that was filled again
     first = last
-    while first and sum(one.rows for one in ranges[first - 1 :]) <= OVERLAP_ROWS:
+    while first and sum(one.rows for one in ranges[first:]) < OVERLAP_ROWS:
         first -= 1
     due = (at for at, one in enumerate(ranges) if counts[at] > one.rows or one.sent < POSITIONS)
     return min(first, next(due, first))
@@ -120,6 +127,7 @@ class _RangeQuery:
         self._after = [f"{mark} > {format_watermark(one, dialect.name)}" for one in ranges]
         cases = [f"WHEN {test} THEN {at}" for at, test in enumerate(self._after, 1)]
         self._part = f"CASE {' '.join(reversed(cases))} ELSE 0 END" if cases else "0"
+        self._examples = [one.key for one in ranges if not one.is_time]
         self.has_times = False
 
     def count(self) -> Counter[int]:
@@ -143,12 +151,25 @@ class _RangeQuery:
 
     def _check_watermarks(self, name: str, marks: pa.ChunkedArray) -> None:
         self.has_times |= pa.types.is_timestamp(marks.type) or pa.types.is_date(marks.type)
-        texts = marks.drop_null()[:1].to_pylist() if pa.types.is_string(marks.type) else ()
-        if any(parse_number(one) is not None for one in texts):
+        if not pa.types.is_string(marks.type):
+            return
+        if any(parse_number(one) is not None for one in marks.drop_null()[:1].to_pylist()):
             raise LedgerError(
                 f"{self._title}: the watermark column {name} stores numbers as text, so the"
                 " database would sort 10 before 9",
                 hint=f"convert it in the query, as in `CAST({name} AS DECIMAL(20)) AS {name}`",
+                code="InvalidWatermark",
+            )
+        self._examples = _pick_formats(
+            pa.chunked_array([self._examples, *marks.chunks], pa.string())
+        )
+        if len(self._examples) > 1:
+            raise LedgerError(
+                f"{self._title}: the watermark column {name} stores times as text in several"
+                f" formats or time zones, such as {self._examples[0]!r} and {self._examples[1]!r},"
+                " so the database would sort them incorrectly",
+                hint="convert it to a timestamp in the query, or in SQLite with"
+                f" `strftime('%Y-%m-%d %H:%M:%f', {name}) AS {name}`",
                 code="InvalidWatermark",
             )
 
@@ -157,6 +178,15 @@ class _RangeQuery:
         query = f"SELECT DISTINCT labels.{self._quote(self._columns.names['label'])} {self._from}"
         for table in iter_query(self._address, query):
             yield self._columns.read_labels(self._title, table)
+
+
+def _pick_formats(texts: pa.ChunkedArray) -> list[str]:
+    """Return one time for each combination of a separator and a UTC offset."""
+    texts = pc.utf8_trim_whitespace(texts)
+    times = texts.filter(pc.match_substring_regex(texts, _TIME_FORMAT))
+    formats = pc.replace_substring_regex(times, _TIME_FORMAT, r"\1\2")
+    firsts = pc.index_in(pc.unique(formats), value_set=formats)
+    return [str(one) for one in times.take(firsts)]
 
 
 def format_watermark(part: Part, dialect: str) -> str:

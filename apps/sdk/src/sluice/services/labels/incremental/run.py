@@ -87,9 +87,8 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
         LedgerError: The source has other columns, or the ledger is unavailable.
     """
     address = strip_login(request.source.path)
-    place = digest_json(address)[-16:]
     options = [request.source.title, request.watermark, request.correct, request.deployment]
-    name = place + digest_json(options)[-16:]
+    name = digest_json(address)[-16:] + digest_json(options)[-16:]
     store = ImportDocument(ledger, name, Progress)
     recent_store = ImportDocument(ledger, f"{name}-recent", RecentRows)
 
@@ -110,11 +109,9 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
             with suppress(LedgerError):
                 report_import(ledger, name, problem, time.time())
         raise
-    # A new import from the same address is usually the corrected form of a failed one.
-    fixed = place if store.is_new else name
-    report_import(ledger, fixed, "", time.time())
+    report_import(ledger, name, "", time.time())
     if store.is_new or request.full:  # only these runs have seen every row
-        report_import(ledger, _REJECTED + fixed, "", time.time())
+        report_import(ledger, _REJECTED + name, "", time.time())
         record_rejections(report)
     _warn_about(report)
     return report
@@ -131,9 +128,16 @@ def _run(
     is_remote_file = not source.is_local and is_in_store(source.path)
     is_query = source.query and find_kind(Path(), source) is SourceKind.DATABASE
     read = read_query if is_query and not is_remote_file else read_files
-    columns = ColumnMatcher(request.watermark, before.columns)
+    columns = ColumnMatcher(request.watermark, before)
     with stage_rows() as staged:
         changes = read(source, columns, before.parts, staged)
+        recent = recent_store.loaded
+        if request.full or recent_store.is_new:
+            finished = (one for one in before.parts if one.sent == POSITIONS)
+            recent_store.save(recent := RecentRows(floor=find_top_rank(finished)))
+        if not any(one.rows for one in changes.parts):  # the same rows may be loaded again
+            store.save(before)
+            return ImportReport()
         if not before.parts and "row" in columns.names and staged.is_one_based():
             raise LedgerError(
                 f"{strip_login(source.path)}: `row` starts at 1, but it is zero-based",
@@ -142,13 +146,10 @@ def _run(
             )
         progress = Progress(
             columns=columns.names,
+            watermark_kind=columns.watermark_kind,
             parts=changes.parts,
             may_repeat=changes.may_repeat or before.may_repeat,
         )
-        recent = recent_store.loaded
-        if request.full or recent_store.is_new:
-            finished = (one for one in before.parts if one.sent == POSITIONS)
-            recent_store.save(recent := RecentRows(floor=find_top_rank(finished)))
         staged.add_recent(recent.to_table())
         top_rank = find_top_rank(changes.parts)
         correct = request.correct or bool(request.watermark)

@@ -116,11 +116,11 @@ def _select_due(
 ) -> Iterator[tuple[int, float, Label]]:
     now = time.time()
     for (position, request, row, own), versions in groupby(rows, itemgetter(0, 1, 2, 3)):
-        rank, part, label, subject = next(versions)[4:]
+        rank, remainder, part, label, subject = next(versions)[4:]
         is_due, rival, count = position >= sent[part], "", 1
-        for *_, other_rank, other_part, other, _ in versions:  # noqa: B031 - the remaining ones
+        for *_, other_rank, other_remainder, other_part, other, _ in versions:  # noqa: B031
             count += 1
-            if other_rank == rank or not request:
+            if (other_rank, other_remainder) == (rank, remainder) or not request:
                 is_due, label = is_due or position >= sent[other_part], label or other
                 rival = other if other and not labels_agree(label, other, ()) else rival
         if not is_due:

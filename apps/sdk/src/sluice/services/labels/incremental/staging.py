@@ -17,7 +17,13 @@ from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
 SUBMITTED: Final = -1
 _MEMORY_BYTES: Final = 256 << 20
 _KEY: Final = 'HASH(request_id, "row", deployment)'
-_HASH: Final = 'HASH(request_id, "row", label, subject, deployment, rank)'
+_REMAINDER: Final = (
+    f"IF(ABS(rank) < {2**53}, 0,"
+    " COALESCE(TRY_CAST(TRY_CAST(watermark AS HUGEINT) - TRY_CAST(rank AS HUGEINT) AS BIGINT), 0))"
+)
+"""What a long integer has lost by being rounded to its rank."""
+_HASH: Final = f'XOR(HASH(request_id, "row", label, subject, deployment, rank), HASH({_REMAINDER}))'
+"""The hash of 0 is 0, so only a long integer affects a checksum with its remainder."""
 _SURE_ROWS: Final = 100
 """This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
 
@@ -46,11 +52,15 @@ class StagedRows:
         self._session.add_batches("staged", pa.RecordBatchReader.from_batches(SCHEMA, batches))
 
     def split_newest(self, part: int, rows: int) -> None:
-        """Move up to this many of the last part's newest rows to another. Ties stay together."""
-        query = f"SELECT rank FROM staged WHERE part = {part} ORDER BY rank DESC LIMIT {rows + 1}"
-        ranks = [rank for (rank,) in self._select(query)]
-        if len(ranks) > rows and ranks[-1] > NO_RANK:
-            self._part = f"part + CAST(part = {part} AND rank > {_quote(ranks[-1])} AS INT)"
+        """Move this many of the last part's newest rows, and any that tie, to another part."""
+        own = f"FROM staged WHERE part = {part}"
+        newest = f"SELECT rank {own} ORDER BY rank DESC LIMIT {rows}"
+        ((cut,),) = self._select(
+            f"SELECT COALESCE(MAX(rank), {_quote(NO_RANK)}) {own}"
+            f" AND rank < (SELECT MIN(rank) FROM ({newest}))"
+        )
+        if cut > NO_RANK:
+            self._part = f"part + CAST(part = {part} AND rank > {_quote(cut)} AS INT)"
 
     def summarize(self, before: Iterable[Part]) -> Mapping[int, Part]:
         """Return the parts that have rows. One that equals an earlier part keeps its position."""
@@ -65,8 +75,11 @@ class StagedRows:
         }
 
     def find_watermark(self, rank: float) -> str:
-        """Return the text of a watermark."""
-        ((text,),) = self._select(f"SELECT MAX(watermark) FROM staged WHERE rank = {_quote(rank)}")
+        """Return the text of the highest watermark with a rank."""
+        ((text,),) = self._select(
+            f"SELECT watermark FROM staged WHERE rank = {_quote(rank)}"
+            f" ORDER BY {_REMAINDER} DESC, watermark DESC LIMIT 1"
+        )
         return str(text)
 
     def is_one_based(self) -> bool:
@@ -90,9 +103,10 @@ class StagedRows:
         ).read_all()
 
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
-        """Yield the position, ID, row, deployment, rank, part, label and subject from a position.
+        """Yield the rows from a position.
 
-        The part of a recent row is `SUBMITTED`.
+        Each has its position, ID, row, deployment, rank, remainder, part, label and subject. The
+        part of a recent row is `SUBMITTED`.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
@@ -100,8 +114,8 @@ class StagedRows:
         part = f"IF({_HASH} IN (SELECT hash FROM recent), {SUBMITTED}, {self._part})"
         return self._select(
             f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", deployment, rank,'
-            f" {part}, label, subject FROM staged WHERE place >= {start}"
-            " ORDER BY 1, 2, 3, 4, 5 DESC"
+            f" {_REMAINDER}, {part}, label, subject FROM staged WHERE place >= {start}"
+            " ORDER BY 1, 2, 3, 4, 5 DESC, 6 DESC"
         )
 
     def _select(self, query: str) -> Iterator[tuple[Any, ...]]:
