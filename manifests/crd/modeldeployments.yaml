@@ -4776,9 +4776,9 @@ spec:
                       maxLength: 128
                     concern:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
-                        `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`,
-                        `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`,
-                        `SharedFailures`, `Withdrawn` or `Suspected`.'
+                        `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`,
+                        `CumulativeLoss`, `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`,
+                        `StableAtChance`, `SharedFailures`, `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:

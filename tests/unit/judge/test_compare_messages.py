@@ -30,3 +30,20 @@ def test_a_lower_forecast_does_not_look_memorized():
     means, is_peak = rng.uniform(100, 500, 5000), rng.random(5000) < 0.2
     labels = means + rng.normal(0, 5, len(means))
     assert not sluice.compare(labels, means + 2 + 100 * is_peak, means + 20 * is_peak).notes
+
+
+def test_gross_harm_names_its_rule_instead_of_an_interval_that_includes_a_gain():
+    days = np.arange(8).repeat(300)
+    labels = np.random.default_rng(0).normal(100, 30, len(days))
+    worse = labels + np.where(days % 2, 2.0, 20.0)
+    result = sluice.compare(labels, labels + 1, worse, time=pd.to_datetime(days, unit="D"))
+    assert (result.verdict, (result.gates[0].low or 0) > 0.025) == ("Harm", False)
+    assert_message(result.message, "however much days")
+
+
+def test_a_long_table_counts_its_periods_with_positives():
+    rng, days = np.random.default_rng(0), np.arange(140).repeat(100)
+    labels = (days % 14 == 0) & (rng.random(len(days)) < 0.5)
+    flags = labels ^ (rng.random(len(days)) < 0.01)
+    result = sluice.compare(labels, flags, flags, time=pd.to_datetime(days, unit="D"))
+    assert_message(result.coverage, "10 of 20 periods with positives")

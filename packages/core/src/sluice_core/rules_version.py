@@ -18,4 +18,6 @@ Labels on which stable is worse than chance prove no safety.
 A table is Safe if it has enough periods and the candidate gains in each.
 Days of a table that have almost no labels do not count towards its minimum.
 The time limit of a canary's loss also applies at a step that waits for a user."""
-CURRENT_RULES = SEASON_RULES
+LEFT_OUT_RULES = 6
+"""A table is not Safe if it exceeds the margin together with the labels that are left out."""
+CURRENT_RULES = LEFT_OUT_RULES

@@ -23,6 +23,8 @@ class Concern(StrEnum):
     TOTAL_MOVED = "TotalMoved"
     OUTLIERS = "Outliers"
     """Some of the candidate's predictions are so large that the gate limits them."""
+    LARGE_ERRORS = "LargeErrors"
+    """The candidate is within the margin only because the gate limits its largest errors."""
     PERIOD_LOSS = "PeriodLoss"
     """The candidate loses in the latest period, but is not proven worse overall."""
     RECENT_LOSS = "RecentLoss"
@@ -53,6 +55,7 @@ FINDINGS = {
     Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
     Concern.TOTAL_MOVED: "found that the predicted total has moved, and no labels justify it yet",
     Concern.OUTLIERS: "found predictions that are over 100 times as large as the usual ones",
+    Concern.LARGE_ERRORS: "found very large errors, with which the loss exceeds the margin",
     Concern.PERIOD_LOSS: "found a loss in the latest period, which alone proves no harm",
     Concern.RECENT_LOSS: "found a loss on newer predictions, whose labels are not mature yet",
     Concern.CUMULATIVE_LOSS: "found that this and earlier releases together lose over its margin",

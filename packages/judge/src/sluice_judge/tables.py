@@ -11,6 +11,7 @@ from sluice_core.tally import Extent, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs import table
+from sluice_judge.pairs.label_gaps import find_gaps
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.reader import build_checked_reference, get_reference_limit
 from sluice_judge.pairs.rows import (
@@ -67,7 +68,21 @@ class PairTable:
         return self.tally_all([(metric, query, columns)])[0]
 
     def tally_all(self, requests: Iterable[tuple[str, TallyQuery, Collection[str]]]) -> list[Tally]:
-        """Return the result of `tally` for each request, in one pass over the rows."""
+        """Return the result of `tally` for each request, in one pass over the rows.
+
+        Days for which no labels were collected are left out, unless a default label covers them.
+        """
+        requests = list(requests)
+        has_default = any(query.default_label is not None for _, query, _ in requests)
+        rows = self if has_default else self._without_gaps or self
+        return rows._sum(requests)  # noqa: SLF001 - own class
+
+    @cached_property
+    def _without_gaps(self) -> "PairTable | None":
+        gaps = find_gaps(self.labels, self.times)
+        return None if gaps is None else self.select(~gaps)
+
+    def _sum(self, requests: Iterable[tuple[str, TallyQuery, Collection[str]]]) -> list[Tally]:
         layout, sums = self._layout, [self._start_sums(*one) for one in requests]
         columns = {name for one in sums for name in one.columns}
         for places in layout.pages:

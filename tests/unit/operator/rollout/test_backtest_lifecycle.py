@@ -54,6 +54,31 @@ def test_live_labels_still_decide_after_accepted_outliers(ledger):
     assert rollout.status.stable.uri == "sim://2"
 
 
+def draw_large_errors():
+    rows = draw_amounts()
+    rows.candidate.predictions[::300] += 10
+    return rows
+
+
+def test_large_errors_that_the_limit_hides_pause_a_backtest_until_they_are_accepted(ledger):
+    rollout = BacktestRollout(ledger, SQUARED, replace(AMOUNT, error_cap=0.7))
+    rollout.begin(draw_amounts(), delay=0)
+    assert rollout.submit(draw_large_errors()).gates[0].concern == "LargeErrors"
+    assert rollout.status.shown_phase == "Paused"
+    rollout.act(ActionVerb.ACCEPT)
+    rollout.advance(6000)
+    assert rollout.status.stable.uri == "sim://2"
+
+
+def test_large_errors_that_the_limit_hides_pause_a_shadow(ledger):
+    rollout = BacktestRollout(ledger, SQUARED, replace(AMOUNT, error_cap=0.7))
+    rollout.begin(draw_large_errors(), delay=0)
+    assert rollout.submit(draw_amounts(noise=0.2)).verdict == "Inconclusive"
+    rollout.advance(6000)
+    assert rollout.status.shown_phase == "Paused"
+    assert "very large errors" in rollout.status.message
+
+
 @pytest.mark.parametrize(("noise", "phase"), [(0.1, "Healthy"), (0.4, "Shadowing")])
 def test_pairs_from_before_an_upgrade_confirm_no_backtest(ledger, monkeypatch, noise, phase):
     rollout = BacktestRollout(ledger, SQUARED, AMOUNT, source=None)

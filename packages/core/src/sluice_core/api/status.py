@@ -336,9 +336,9 @@ class GateStatus(StatusModel):
     `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`."""
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
-    Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `CumulativeLoss`, `NoAnchor`, `PeriodLoss`,
-    `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`, `Withdrawn` or
-    `Suspected`."""
+    Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`, `CumulativeLoss`, `NoAnchor`,
+    `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `SharedFailures`,
+    `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `rollout explain --verbose` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)

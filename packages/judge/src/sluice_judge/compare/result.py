@@ -173,14 +173,10 @@ def _give_reason(outcome: GateOutcome, gate: GateResult) -> str:
     if outcome.concern:
         return _join(f"gate {gate.name} {FINDINGS[outcome.concern]}", gate.period, gate.message)
     if evidence.verdict is Verdict.HARM:
-        if gate.low is not None and gate.low >= gate.tolerance:
-            low, tolerance = (format_loss(test, one) for one in (gate.low, gate.tolerance))
-            return f"the candidate loses at least {low} in {noun}, and the tolerance is {tolerance}"
-        if segment := find_harmed_segment(test, evidence):
-            return f"the candidate is worse for {segment.name}: {format_figures(test, segment)}"
-        return f"the candidate is worse by gate {gate.name}; {gate.message}"
+        return _explain_harm(test, evidence, gate, noun)
     if evidence.verdict is Verdict.INCONCLUSIVE:
-        is_explained = gate.more_days or gate.more_groups or (gate.high or 0) >= gate.margin
+        lacks_units = bool(gate.more_days or gate.more_groups)
+        is_explained = lacks_units if gate.high is None else gate.high >= gate.margin
         details = "" if is_explained or not gate.figures else gate.message
         estimate = _describe_estimate(test, gate) if is_explained and gate.high is None else ""
         finding = _join(f"gate {gate.name} is undecided on {noun}", estimate, gate.need, details)
@@ -196,6 +192,23 @@ def _give_reason(outcome: GateOutcome, gate: GateResult) -> str:
         gate.period and f"in its worst period, {gate.period}",
         describe_gaps(test, evidence),
     )
+
+
+def _explain_harm(test: GateHypotheses, evidence: Evidence, gate: GateResult, noun: str) -> str:
+    if gate.low is not None and gate.low >= gate.tolerance:
+        low, tolerance = (format_loss(test, one) for one in (gate.low, gate.tolerance))
+        return f"the candidate loses at least {low} in {noun}, and the tolerance is {tolerance}"
+    if segment := find_harmed_segment(test, evidence):
+        return f"the candidate is worse for {segment.name}: {format_figures(test, segment)}"
+    if gate.loss is not None and gate.loss > test.gross_loss:
+        loss, gross = (format_loss(test, one) for one in (gate.loss, test.gross_loss))
+        return (
+            f"the candidate loses {loss} in {noun} on these rows, and a loss above {gross} is"
+            " harm however much days or groups differ"
+        )
+    if evidence.paired and UsableTally.read(test, evidence.paired).selection.bounded.any():
+        return f"the candidate is worse in {noun}, even if every missing label favours it"
+    return f"the candidate is worse by gate {gate.name}; {gate.message}"
 
 
 def _describe_estimate(test: GateHypotheses, gate: GateResult) -> str:

@@ -128,6 +128,8 @@ def _describe_coverage(usable: UsableTally, rules: int) -> str:
     if days:
         which = " with positives" if usable.measure.only_positives else " with labels"
         counted = format_count(days, "day") + which * (days < extent.days)
+        if days < extent.days and (blocks := len(usable.tally.days)) < extent.days:
+            counted = f"{len(usable.timeline.starts)} of {blocks} periods{which}"
         parts.append(f"{counted}, {format_days(usable.tally, usable.timeline.starts)}")
     if not parts and (extent.days or usable.sample.units.lacking):
         return ""
@@ -211,6 +213,7 @@ def _describe_bounds(test: GateHypotheses, found: Assessment) -> str:
     if found.high is None:
         return ""
     high, margin = format_loss(test, found.high), format_loss(test, test.margin)
+    margin += ", but Safe has further conditions" * (found.high < test.margin)
     if found.low is None:
         return f"the loss is proven to be below {high}, and the margin is {margin}"
     low = format_loss(test, found.low)

@@ -11,7 +11,7 @@ from sluice_judge.counts import describe_metric
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.label import describe_mismatch
-from sluice_judge.pair_evidence import LabelProblem, PairEvidence
+from sluice_judge.pair_evidence import Concern, LabelProblem, PairEvidence
 from sluice_judge.pairs import table
 from sluice_judge.pairs.measure import Figure
 from sluice_judge.pairs.review_findings import list_review_figures
@@ -71,6 +71,9 @@ def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
     measure, sample = usable.measure, usable.sample
     if sample.losses[0]:
         text = measure.describe(test, sample)
+        if evidence.paired and evidence.paired.concern is Concern.LARGE_ERRORS:
+            loss = usable.estimate_whole_loss(test, excess=True)
+            text += f"; without a limit on the largest errors, the change is {loss:+.1%}"
     else:
         what = "usable labels" if usable.total[table.RECEIVED] else "labelled predictions"
         values = measure.describe_values(test, sample) if sample.values[0] else ""

@@ -28,9 +28,14 @@ def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> 
     A prediction that is not a finite number has the largest error.
     """
     cap = cap or rows.outlier_limit
-    near = np.clip(labels, rows.scores.min(axis=0) - cap, rows.scores.max(axis=0) + cap)
+    near = _move_labels(rows, labels, cap)
     errors: FloatArray = np.fmin(np.abs(rows.page.predictions - near), _WIDEST * cap)
     return errors
+
+
+def _move_labels(rows: PairRows, labels: Values, cap: float) -> FloatArray:
+    near: FloatArray = np.clip(labels, rows.scores.min(axis=0) - cap, rows.scores.max(axis=0) + cap)
+    return near
 
 
 class ScoreLoss(Measure):
@@ -160,6 +165,18 @@ class SquaredError(ScoreLoss):
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
         return np.square(compute_errors(rows, labels, rows.query.error_cap))
+
+    @override
+    def sum_excess(self, rows: PairRows, labels: Values, is_counted: BoolArray) -> FloatArray:
+        cap, predictions = rows.query.error_cap or rows.outlier_limit, rows.page.predictions
+        is_far = is_counted & (np.abs(predictions - labels) > _WIDEST * cap).any(axis=0)
+        if not is_far.any():
+            return np.zeros(3)
+        errors = np.abs(predictions - _move_labels(rows, labels, cap))[:, is_far]
+        # `outliers` counts larger predictions, which would erase the digits of this sum.
+        errors = np.fmin(errors, rows.outlier_limit)
+        stable, candidate = np.maximum(errors**2 - (_WIDEST * cap) ** 2, 0.0)
+        return np.array((stable.sum(), candidate.sum(), np.square(candidate - stable).sum()))
 
     @override
     def describe(self, test: GateHypotheses, sample: Sample) -> str:

@@ -151,6 +151,10 @@ class Measure(ABC):
         """Return a value of both models for each row that needs no label, if the test uses one."""
         return None
 
+    def sum_excess(self, rows: PairRows, labels: Values, is_counted: BoolArray) -> FloatArray:
+        """Return `Tally.excess` of these rows."""
+        return np.zeros(3)
+
     def compute_similarity(self, rows: PairRows) -> FloatArray | None:
         """Return a loss and a scale for each row, assuming that stable's probabilities are true.
 

@@ -120,7 +120,8 @@ def _judge(sample: ScaledSample, before: Evidence, ordinary: Evidence) -> Eviden
         _judge_column(sample, replace(before, paired=paired), one) for one in before.segments
     )
     after = _decide(test, sample, before, ordinary, replace(after, segments=columns))
-    concern: Concern | None = paired.concern if paired.concern is Concern.OUTLIERS else None
+    is_lasting = paired.concern in {Concern.OUTLIERS, Concern.LARGE_ERRORS}
+    concern = paired.concern if is_lasting else None
     if after.verdict is Verdict.INCONCLUSIVE:
         is_mild = paired.concern in {None, Concern.SUSPECTED}
         concern = (proof.concern or paired.concern) if is_mild else paired.concern

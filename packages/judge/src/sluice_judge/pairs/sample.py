@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Self
 
 import numpy as np
-from sluice_core.rules_version import SEASON_RULES, UNIT_RULES
+from sluice_core.rules_version import LEFT_OUT_RULES, SEASON_RULES, UNIT_RULES
 from sluice_core.tally import Tally
 from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
 
@@ -37,7 +37,7 @@ class UsableTally:
         """A tally that lacks some of its cohorts needs the design effects of the whole one."""
         self.measure = MEASURES[test.kind]
         self.tally = tally
-        self.counts_units = False
+        self.counts_units = self._checks_left_out = False
         count = tally.newest // table.find_cohort_length(tally.newest) + 1
         self.sums = table.to_matrix(tally.cohorts, count)
         self.total: FloatArray = self.sums.sum(axis=0)
@@ -66,9 +66,23 @@ class UsableTally:
         """Return the tally of a gate's evidence, with the days and groups that its rules count."""
         usable = cls(test, paired.tally, paired.earlier_loss, effects)
         usable.counts_units = paired.rules >= UNIT_RULES
+        usable._checks_left_out = paired.rules >= LEFT_OUT_RULES and paired.tally.extent is not None
         if usable.counts_units:
             usable.sample = usable._add_units(test, paired)
         return usable
+
+    def estimate_whole_loss(self, test: GateHypotheses, *, excess: bool = False) -> float:
+        """Return the loss on all labels, usable or not, and optionally without limits on errors."""
+        losses = self.total[table.LOSSES].copy()
+        losses[1:3] += self.tally.excess[:2] if excess else 0.0
+        whole = replace(self.sample, cohorts=losses[None], rows=_count_rows(self.sums))
+        return self.measure.estimate_loss(test, whole)
+
+    def hides_loss(self, test: GateHypotheses) -> bool:
+        """Return whether a table exceeds the margin together with its selective labels."""
+        is_partial = 0 < self.sample.losses[0] < self.total[table.LOSSES.start]
+        is_checked = self._checks_left_out and is_partial and self.selection.bounded.any()
+        return bool(is_checked) and self.estimate_whole_loss(test) > test.margin
 
     @cached_property
     def timeline(self) -> Timeline:

@@ -90,6 +90,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         days=_add_cohorts(before.days, more.days, 1),
         correction_delay=max(before.correction_delay, more.correction_delay),
         outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
+        excess=tuple(map(add, before.excess, more.excess)),
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
         is_recount=before.is_recount,
         review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
@@ -159,11 +160,13 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
+    excess = np.zeros(3)
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = (is_marked if measure.only_positives else is_labelled) & rows.has_weight
         losses = sign * compute_moments(measure.compute_losses(rows, labels), is_counted)
         sums[LOSSES] += losses
+        excess += sign * measure.sum_excess(rows, labels, is_counted)
         sums[LABELLED_STRATA] += sign * (strata & is_labelled)
         sums[LABELLED:RECEIVED] += sign * np.stack(
             (is_labelled, is_marked, is_marked & strata[FLAGGED_LEVEL])
@@ -187,6 +190,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         users=sum_users(page.users, sums),
         days={} if page.days is None else sum_by(page.days, sums[DAY_COLUMNS]),
         outliers=rows.count_outliers(is_new),
+        excess=tuple(excess.tolist()),
         weighted=rows.count_weights(is_new),
         is_recount=False,
     )

@@ -105,7 +105,7 @@ class TableSums:
 
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
-        self._outliers = np.zeros(2, dtype=np.intp)
+        self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(3)
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""
@@ -122,6 +122,7 @@ class TableSums:
         sums[table.LOSSES] = list(map(page.sum, losses))
         self._sums[:, page.cells] += sums
         self._outliers += outliers
+        self._excess += measure.sum_excess(rows, labels, is_counted)
         span = int(self.cells.cohorts[page.cells[0]]) // table.GROUP_SPAN
         for column in sorted(self.columns):
             self._add_groups(column, span, page.segments[column], [every, *losses])
@@ -165,6 +166,7 @@ class TableSums:
             users=table.sum_users(users, self._sums),
             days={} if days is None else table.sum_by(days, self._sums[table.DAY_COLUMNS]),
             outliers=(stable, candidate),
+            excess=tuple(self._excess.tolist()),
         )
         return table.limit_groups(base, tally)
 

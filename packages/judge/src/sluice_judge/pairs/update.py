@@ -4,7 +4,7 @@ Harm is final. Safe lasts until labels contradict it, and is then withdrawn.
 """
 
 from dataclasses import replace
-from math import exp, log
+from math import exp, log, sqrt
 from typing import Any
 
 import numpy as np
@@ -37,6 +37,8 @@ from sluice_judge.segments import (
 )
 
 _LOSS_DIGITS = 6
+_CLEAR_EXCESS = 2.33
+"""The normal score of a 1% chance, which takes at least six rows."""
 _UPLOAD_SECONDS = 600
 """How long the upload of a file that is sorted by outcome may take."""
 _ONLY_CANDIDATE_WRONG, _ONLY_STABLE_WRONG = (0, 0, 1, 0, 1, 0), (0, 1, 0, 1, 0, 0)
@@ -83,7 +85,7 @@ def _judge_labels(
     e_harm, e_safe = (exp(min(one, log(GREATEST_E))) for one in proof[:2])
     paired = replace(
         paired,
-        problem=_find_problem(paired, usable),
+        problem=_find_problem(test, paired, usable),
         selective_since=_track_selection(test, paired, usable),
         recent_loss=find_recent_loss(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
@@ -115,16 +117,31 @@ def _judge_labels(
         proof = proof._replace(concern=proof.concern or Concern.SUSPECTED)
     # A class that has only just received its first labels needs a proof, but contradicts none.
     may_withdraw = not usable.measure.by_class or e_harm > SUSPICIOUS_E
-    return _set_concern(before, after, proof.concern, may_withdraw=may_withdraw)
+    after = _set_concern(before, after, proof.concern, may_withdraw=may_withdraw)
+    return _check_large_errors(test, usable, after)
 
 
-def _find_problem(paired: PairEvidence, usable: UsableTally) -> LabelProblem | None:
+def _check_large_errors(test: GateHypotheses, usable: UsableTally, after: Evidence) -> Evidence:
+    """Raise a concern if more than a few wild rows take the loss beyond the margin."""
+    assert after.paired
+    stable, candidate, squares = usable.tally.excess
+    is_clear = squares > 0 and candidate - stable > _CLEAR_EXCESS * sqrt(squares)
+    if after.verdict is Verdict.HARM or after.paired.concern or not is_clear:
+        return after
+    if not after.paired.loss <= test.margin < usable.estimate_whole_loss(test, excess=True):
+        return after
+    return replace(after, paired=replace(after.paired, concern=Concern.LARGE_ERRORS))
+
+
+def _find_problem(
+    test: GateHypotheses, paired: PairEvidence, usable: UsableTally
+) -> LabelProblem | None:
     """A table has its own check, which also covers numbers and many classes."""
     total = usable.sums[usable.selection.usable].sum(axis=0)
     is_checked = paired.rules >= SEASON_RULES and not paired.tally.extent
     if is_checked and are_inverted(paired.tally, total, usable.effects[0]):
         return LabelProblem.INVERTED
-    return usable.selection.problem
+    return LabelProblem.SELECTIVE if usable.hides_loss(test) else usable.selection.problem
 
 
 def _track_selection(test: GateHypotheses, paired: PairEvidence, usable: UsableTally) -> int | None:
@@ -153,6 +170,8 @@ def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
 def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     measure, sample = usable.measure, usable.sample
     proof = measure.prove(test, sample.effective)
+    if usable.hides_loss(test):
+        proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
     samples = round((sample.losses if measure.needs_labels else sample.values)[0])
     if test.kind != ACCURACY or not usable.selection.bounded.any():
         return proof, samples

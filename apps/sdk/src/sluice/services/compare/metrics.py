@@ -10,6 +10,7 @@ from sluice_core.api.metric import WEIGHTED_METRICS, Metric
 from sluice_core.tally import ModelObjective
 from sluice_judge.compare.result import Comparison, GateResult
 from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.rows import Values, is_present
 from sluice_judge.policy import SCORE
 from sluice_judge.tables import PairTable
@@ -47,7 +48,7 @@ def describe_clipping(
 ) -> Iterator[str]:
     """Yield a note if outliers make a gate's loss differ much from that of the plain metric."""
     plain = metrics.get(_CLIPPED.get(gate.metric, ""))
-    if plain and plain["stable"] and gate.loss is not None:
+    if plain and plain["stable"] and gate.loss is not None and gate.concern != Concern.LARGE_ERRORS:
         loss = plain["candidate"] / plain["stable"] - 1
         if abs(loss - gate.loss) > max(gate.tolerance, abs(gate.loss) / 10):
             yield (

@@ -85,6 +85,7 @@ HARMS: Final[dict[str, str]] = {
 CONCERNS: Final[dict[str, str]] = {
     Concern.FLAGS_MOVED: "it trades recall against precision",
     Concern.TOTAL_MOVED: "no labels justify the change",
+    Concern.LARGE_ERRORS: "some of its errors are very large",
     Concern.OUTLIERS: "some predictions are over 100 times the usual size",
     Concern.PERIOD_LOSS: "it is worse in the latest period",
     Concern.RECENT_LOSS: "it is worse on newer labels, which are not mature yet",
