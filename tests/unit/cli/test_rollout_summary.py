@@ -8,6 +8,7 @@ import pytest
 from rich.console import Console
 from sluice.services.installation.target import Target
 from sluice.services.messages.wrapping import wrap_command
+from sluice.services.overview.attention import Inspection
 from sluice.services.rollouts.countdown import Countdown
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import read_wait
@@ -158,6 +159,19 @@ def test_limited_scaling_is_shown(body):
     assert "scaling" not in render(body)
     set_condition(body, "ScalingLimited", "True", "Quota", "3 of 5 replicas")
     assert "scaling: 3 of 5 replicas" in render(body)
+
+
+@pytest.mark.parametrize(
+    "kind",
+    ["LabelsOnTime", "PredictionsArchived", "InputsRecorded", "ModelUnchanged", "NameUnique"],
+)
+@pytest.mark.parametrize("status", ["True", "False"])
+def test_trouble_behind_a_healthy_deployment_is_shown_and_needs_a_person(laptop, kind, status):
+    body, is_shown = laptop.home.rollouts.find(NAME), status == "False"
+    set_condition(body, kind, status, "Failed" if is_shown else "SameIdentity", "the cause")
+    assert ("the cause" in render(body)) == is_shown
+    findings = Inspection(body).list_findings(is_running=True)
+    assert [one.detail for one in findings] == ["the cause"] * is_shown
 
 
 def test_the_advice_on_labels_appears_once(body):

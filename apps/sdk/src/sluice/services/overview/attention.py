@@ -80,6 +80,11 @@ _WARNINGS: Final = {
         "Authentication and rate limits are not enforced as specified.",
     ),
     ("NotificationsDelivered", "False"): (Topic.WARNING, "Notifications are not delivered."),
+    ("LabelsOnTime", "False"): (Topic.NO_DATA, "Labels arrive too late, or are not imported."),
+    ("PredictionsArchived", "False"): (Topic.WARNING, "Predictions are not archived."),
+    ("InputsRecorded", "False"): (Topic.WARNING, "Recorded inputs are incomplete."),
+    ("ModelUnchanged", "False"): (Topic.WARNING, "A model may have changed without a rollout."),
+    ("NameUnique", "False"): (Topic.WARNING, "Another namespace uses the same name."),
 }
 """The topic and sentence for each type and status of a condition."""
 _CONSENTS: Final[dict[str, tuple[str, str]]] = {

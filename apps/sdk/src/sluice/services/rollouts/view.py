@@ -46,6 +46,14 @@ _NOTES = {
     "NotificationsDelivered": "notifications",
 }
 """The conditions that are shown on their own line, with that line's label."""
+_TROUBLES = {
+    "LabelsOnTime": "labels",
+    "PredictionsArchived": "archive",
+    "InputsRecorded": "recording",
+    "GatewayReady": "gateway",
+    "NameUnique": "name",
+}
+"""The conditions that are shown only while they are not True."""
 
 
 def build_view(body: Object) -> RolloutView:
@@ -307,6 +315,11 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     if (past := view.get("backtest")) and past["message"] not in view["message"]:
         note = {"type": "Backtest", "reason": past["verdict"], "message": past["message"]}
         notes.append(("backtest", note | {"status": past["verdict"] == "Safe"}))
+    notes += (
+        (_TROUBLES[one["type"]], one)
+        for one in view["conditions"]
+        if one["type"] in _TROUBLES and not one["status"] and one["reason"] != "Pending"
+    )
     return notes + [
         (_NOTES[one["type"]], one)
         for one in view["conditions"]
