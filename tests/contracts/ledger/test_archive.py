@@ -422,6 +422,38 @@ def test_missing_files_are_a_problem_and_are_erased_from_when_they_return(site: 
     assert (site.select(), ledger.read_archive().problem) == ([(995,)], "")
 
 
+@pytest.mark.parametrize("is_thorough", [False, True])
+def test_predictions_wait_while_the_mount_point_is_empty(site: Site, is_thorough: bool) -> None:
+    ledger = unmount(site)
+    ledger.append_predictions([*predict("fraud", ["a"]), answered("b")])
+    site.clock.turn(600)
+
+    with pytest.raises(StoreError, match="lacks 2 of its files"):
+        ledger.maintain_archive(is_thorough=is_thorough)
+
+    assert (list(site.folder.iterdir()), ledger.read_archive().waiting) == ([], 2)
+    (site.home / "volume").replace(site.folder)
+    ledger.flush_archive()
+    assert (site.select(), ledger.read_archive().problem) == ([(1002,)], "")
+
+
+@sqlite_only
+@pytest.mark.parametrize("end", ["forgotten", "expired"])
+def test_archiving_resumes_in_an_empty_folder_once_no_file_is_expected(
+    site: Site, end: str
+) -> None:
+    ledger = unmount(site)
+    if end == "forgotten":
+        (site.folder / ".forget-missing").touch()
+    else:
+        site.clock.turn(32 * DAY)
+    ledger.append_predictions([answered("new")])
+
+    ledger.flush_archive()
+
+    assert (site.select("request_id"), ledger.read_archive().problem) == ([("new",)], "")
+
+
 @sqlite_only
 def test_missing_files_are_a_problem_until_they_expire(site: Site) -> None:
     ledger = unmount(site)

@@ -134,8 +134,15 @@ class Archiver:
         table = pa.concat_tables(
             parquet.parse_blocks(catalog.select(_BODIES, one)) for one in parts.values()
         )
-        table = parquet.drop_duplicates(table, self._read_latest(namespace, deployment))
-        catalog.store(name, parquet.with_blocks(table, digests))
+        if not (latest := list(self._read_latest(namespace, deployment))):
+            self._check_mounted()
+        catalog.store(name, parquet.with_blocks(parquet.drop_duplicates(table, latest), digests))
+
+    def _check_mounted(self) -> None:
+        """Raise if all files are missing, because a remounted volume would hide a new one."""
+        known = {name for (name,) in self._catalog.select("SELECT name FROM archive_file")}
+        if known and known.isdisjoint(self._folder.list_sizes()):
+            raise self._folder.explain_missing(known)
 
     def _read_latest(self, namespace: str, deployment: str) -> Iterator[pa.Table]:
         """Yield the rows that a client may have sent again in other batches."""
