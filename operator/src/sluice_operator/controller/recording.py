@@ -2,9 +2,10 @@
 
 import logging
 import threading
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from sluice_core.api.recording import INPUTS_RECORDED, Recording
 from sluice_core.message import Message
@@ -14,9 +15,9 @@ from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
 from sluice_ledger.retention import compute_needed_days
 
 from sluice_operator.backend.objects import parse_quantity
-from sluice_operator.controller.archive_condition import describe_archive
+from sluice_operator.controller.archive_condition import PREDICTIONS_ARCHIVED, describe_archive
 from sluice_operator.controller.audit.sender import OpenLedger
-from sluice_operator.controller.label_sync import LabelSync
+from sluice_operator.controller.label_sync import LABELS_ON_TIME, LabelSync
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.rollout.conditions import Condition
 
@@ -102,11 +103,7 @@ class RecordingSync:
             problem = _report("LedgerUnavailable", f"cannot apply spec.recording: {error}")
             conditions, has_failed = problem if wanted or before != others else (), True
         else:
-            try:
-                others = self._labels.sync(self._ledgers[key[0]], key, maturity)
-                others += describe_archive(self._ledgers[key[0]], key[1])
-            except Exception:  # noqa: BLE001 - an older service still records inputs
-                _log.debug("%s: cannot check the labels or the archive", key, exc_info=True)
+            others = tuple(self._check_others(key, maturity, others))
         conditions += others
         with self._lock:
             self._conditions[key] = conditions
@@ -117,6 +114,21 @@ class RecordingSync:
         self._queue.add(key, self._seconds * (1 if conditions or has_failed else _IDLE_FACTOR))
         if conditions != before:
             self._notify(key)
+
+    def _check_others(
+        self, key: Key, maturity: timedelta | None, before: Iterable[Condition]
+    ) -> Iterator[Condition]:
+        """Yield the conditions of the labels and the archive, or the last one if a check fails."""
+        ledger = self._ledgers[key[0]]
+        for kind, check in (
+            (LABELS_ON_TIME, partial(self._labels.sync, ledger, key, maturity)),
+            (PREDICTIONS_ARCHIVED, partial(describe_archive, ledger, key[1])),
+        ):
+            try:
+                yield from check()
+            except Exception:  # noqa: BLE001 - an older service still records inputs
+                _log.debug("%s: cannot check %s", key, kind, exc_info=True)
+                yield from (one for one in before if one.type == kind)
 
     def _apply(self, key: Key, wanted: Recording | None) -> RecordingStatus:
         assert self._open_ledger is not None

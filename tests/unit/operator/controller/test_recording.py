@@ -8,11 +8,14 @@ from prometheus_client import CollectorRegistry
 from sluice.services.installation.target import Target
 from sluice.services.monitor.view import read_views
 from sluice_core.api.recording import Recording
+from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.label_sync import LabelSync
 from sluice_operator.controller.recording import RecordingSync, describe_recording
 from sluice_operator.local_mode import controller
 from support.eventually import eventually
 from support.ledger.inputs import POLICY, record_inputs
+from support.ledger.rows import answered, queued, truth
 from support.local.audited import AuditedLaptop
 from support.local.simulated import wanted
 
@@ -50,6 +53,38 @@ def test_setting_applies_after_an_outage_and_ends_with_the_deployment(sync, tmp_
     sync.forget(KEY)
     with SqliteLedger(tmp_path / "ledger.db") as ledger:
         eventually(lambda: ledger.read_recording("churn").policy is None, within=10)
+
+
+@pytest.mark.parametrize(
+    ("invalid", "cause"),
+    [('{"location": "lake", "rate": 0.5}', "rate: Extra inputs"), ('{"location"', "Invalid JSON")],
+)
+def test_invalid_archive_settings_are_reported_and_recording_continues(
+    sync, tmp_path, invalid, cause
+):
+    (tmp_path / "lake").mkdir()
+    (file := tmp_path / "archive.json").write_text(invalid)
+
+    assert cause in wait_for(sync, None, "ArchiveUnavailable")
+
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        assert ledger.append_predictions(map(answered, "abc")) == 3
+        assert ledger.append_reviews([queued("a")]) == ledger.append_labels([truth("a")]) == 1
+        record_inputs(ledger, "fraud", {"age": [1, 2]}, ids="de")
+        file.write_text('{"location": "lake", "sample_rate": 0.5}')
+        ledger.flush_archive()
+        assert ledger.read_archive().archived == 3
+    wait_for(sync, None, "Archiving")
+
+
+def test_a_failed_check_of_the_labels_does_not_hide_the_archive(sync, tmp_path, monkeypatch):
+    def fail(*_):
+        raise StoreError("the service is too old")
+
+    monkeypatch.setattr(LabelSync, "sync", fail)
+    (tmp_path / "archive.json").write_text('{"location": "lake"}')
+
+    wait_for(sync, None, "Archiving")
 
 
 def test_unmonitored_deployment_shows_its_current_counts(tmp_path, monkeypatch):

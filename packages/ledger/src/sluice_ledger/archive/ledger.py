@@ -52,6 +52,7 @@ _NO_LOCATION: Final = (
     "the ledger has archived predictions, but no longer has the archive's location; set it again"
 )
 _UNFINISHED: Final = "the ledger is still rewriting the archive's files; run the command again"
+_KEEP_ALL: Final = ArchivePolicy(location="(unknown)")
 
 
 class ArchivingLedger(SqlMonitoring, DatabaseLedger):
@@ -121,7 +122,7 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
     @override
     def append_reviews(self, rows: Iterable[ReviewRow]) -> int:
         """Queue only rows of the sample. Others could neither be judged nor found by an erasure."""
-        if (policy := self.read_archive_policy()) is None:
+        if (policy := self._read_intake_policy()) is None:
             return super().append_reviews(rows)
         fit, refusals = validate_records(rows)
         if missing := {one.request_id for one in fit if policy.get_rate(one.deployment) < 1}:
@@ -137,7 +138,7 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
     def append_inputs(self, block: InputBlock) -> int:
         """Also give the rows those labels that were held, because they arrived first."""
         new = super().append_inputs(block)
-        if new and self.read_archive_policy():
+        if new and self._read_intake_policy():
             recorded = {block.deployment: {one[0] for one in block.requests}}
             with self._begin_subjects() as index:
                 held = release_outcomes(index, self._namespace, recorded)
@@ -153,6 +154,13 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
     @override
     def apply_erasures(self, erasures: ErasureList) -> ErasureReport:
         return self._erase_archived(super().apply_erasures(erasures), (), dry_run=False)
+
+    def _read_intake_policy(self) -> ArchivePolicy | None:
+        """Return the policy for writers, which keep everything while the settings are invalid."""
+        try:
+            return self.read_archive_policy()
+        except StoreError:
+            return _KEEP_ALL
 
     def _erase_archived(
         self, report: ErasureReport, subjects: Sequence[str], *, dry_run: bool
@@ -195,7 +203,11 @@ class ArchivingLedger(SqlMonitoring, DatabaseLedger):
         return RequestParts(parts=tuple(parts[one] for one in sorted(parts)))
 
     def _add_policy(self, status: ArchiveStatus, deployment: str) -> ArchiveStatus:
-        if (policy := self.read_archive_policy()) is None:
+        try:
+            policy = self.read_archive_policy()
+        except StoreError as error:
+            return replace(status, problem=str(error))
+        if policy is None:
             return replace(status, problem=_NO_LOCATION if status.waiting else "")
         return replace(status, location=policy.location, sample_rate=policy.get_rate(deployment))
 

@@ -69,7 +69,7 @@ def read_policy(ledger: Path) -> ArchivePolicy | None:
         cause = error.strerror if isinstance(error, OSError) else format_errors(error)
         raise StoreError(
             f"cannot read {file}: {cause}",
-            hint="delete it, and run `sluice ledger archive LOCATION` again",
+            hint="correct it, or delete it and run `sluice ledger archive LOCATION` again",
             code="InvalidArchive",
         ) from None
     if policy.location.startswith(S3):

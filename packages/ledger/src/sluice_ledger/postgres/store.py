@@ -21,7 +21,6 @@ from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import ReadOnlyError, RefusedError, StoreError
-from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup, partition
 from sluice_ledger.postgres.backfill import (
@@ -123,7 +122,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
             resolver = self._build_resolver(connection, present, index)
             subjects = PostgresSubjects(connection, self._secrets, present.day, resolver)
             subjects.has_tombstones, subjects.may_hold_outcomes = flags
-            intake = Intake(subjects, self.read_archive_policy(), self._clock())
+            intake = Intake(subjects, self._read_intake_policy(), self._clock())
             resolved = resolver.resolve_batches(intake.select(batches))
             batches = [one.batch for one in resolved]
             self._admit(subjects, batches)
@@ -137,9 +136,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
             writer.write_commit(aggregator.rows, aggregator.position)
             subjects.inputs.write_labels(aggregator.rows, recorded)
             results = self._report_expiry(results, partial(self._find_elapsed_period, connection))
-            outcomes = zip(batches, results, strict=True)
-            early = aggregator.early_labels + intake.early_labels
-            count_arrivals(subjects.execute, outcomes, early, self._clock())
+            intake.count_labels(batches, results, aggregator.unmatched)
             return intake.report(results)
 
     def declare_targets(self, targets: Iterable[Target]) -> None:

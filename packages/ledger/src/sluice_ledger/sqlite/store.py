@@ -120,7 +120,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
         """See `BlockLedger.append_blocks`."""
         if self._namespace or not can_keep_blocks(blocks):
             return self.append_predictions(expand_blocks(blocks))
-        if self.read_archive_policy():
+        if self._read_intake_policy():
             return self.append_predictions(from_blocks(blocks))
         filled = [one for one in blocks if one.predictions]
         with self._write_transaction() as (connection, before):
@@ -138,7 +138,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
                     aggregator.add_unjoined(block)
             SqliteWriter(connection).write_commit(aggregator.rows, before, aggregator.position)
             subjects.inputs.write_labels(aggregator.rows, {})
-            count_arrivals(subjects.execute, (), aggregator.early_labels, self._clock())
+            count_arrivals(subjects.execute, (), aggregator.unmatched, self._clock())
         return aggregator.position.last - before.last
 
     @override
@@ -147,7 +147,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
         with self._write_transaction() as (connection, before):
             resolver = self._build_resolver(connection)
             subjects = SqliteSubjects(connection, resolver)
-            intake = Intake(subjects, self.read_archive_policy(), self._clock())
+            intake = Intake(subjects, self._read_intake_policy(), self._clock())
             resolved = resolver.resolve_batches(intake.select(batches))
             batches = [one.batch for one in resolved]
             self._admit(subjects, batches)
@@ -161,9 +161,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             find_period = partial(expiry.find_elapsed_period, self._path, connection, before.tick)
             subjects.inputs.write_labels(aggregator.rows, recorded)
             results = self._report_expiry(results, find_period)
-            outcomes = zip(batches, results, strict=True)
-            early = aggregator.early_labels + intake.early_labels
-            count_arrivals(subjects.execute, outcomes, early, self._clock())
+            intake.count_labels(batches, results, aggregator.unmatched)
             return intake.report(results)
 
     @override
