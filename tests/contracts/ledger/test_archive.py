@@ -7,6 +7,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
+from datetime import UTC, date, datetime
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -19,6 +20,7 @@ from sluice_ledger.api_types import COLUMNS
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.ledger import ArchivingLedger
+from sluice_ledger.archive.outcomes import PROBE_RATE
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_sample
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.blocks import PredictionBlock
@@ -41,6 +43,7 @@ from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
 from sluice_ledger.server.settings import SettingsError, settings_of
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.label_sync import LabelSync
 from support.eventually import eventually
 from support.ledger.rows import answered, happened, queued, truth
 from support.ledger.service import service
@@ -66,12 +69,15 @@ class Site:
     def folder(self) -> Path:
         return self.home / "archive"
 
+    def today(self) -> date:
+        return datetime.fromtimestamp(self.clock(), UTC).date()
+
     def open(self, rate: float = 0.1, **more: Any) -> ArchivingLedger:
         policy = ArchivePolicy(**{"location": str(self.folder), **more}, sample_rate=rate)
         (self.home / POLICY_FILE).write_text(policy.model_dump_json())
         (self.home / "retention-days").write_text("30")
         ledger: ArchivingLedger = (
-            PostgresLedger(self.url, clock=self.clock, retention=Retention(), archive=policy)
+            PostgresLedger(self.url, self.today, self.clock, retention=Retention(), archive=policy)
             if self.url
             else SqliteLedger(self.home / "ledger.db", self.clock)
         )
@@ -261,15 +267,53 @@ def test_wrong_ids_and_invalid_labels_are_still_reported(site: Site) -> None:
 
 @sqlite_only
 def test_early_labels_of_unsampled_users_are_not_counted_as_late(site: Site) -> None:
-    site.open(1).append_predictions([answered("expired")])
-    site.clock.turn(40 * DAY)
-    ledger = site.open()
+    ledger = expire_a_prediction(site, 0.1)
     assert ledger.take_labels(map(truth, IDS)).retention_days == 30
     assert read_arrivals(ledger, site.clock()).late > 0
 
     ledger.append_predictions([*of_users(), *of_users("churn-b")])
 
+    counts = read_arrivals(ledger, site.clock())
+    assert (counts.new, counts.late, counts.probes) == (1000, 0, 0)
+
+
+def expire_a_prediction(site: Site, rate: float, **more: Any) -> ArchivingLedger:
+    """Open a ledger that is older than its retention period."""
+    site.open(1).append_predictions([answered("expired")])
+    site.clock.turn(40 * DAY)
+    ledger = site.open(rate, **more)
+    if isinstance(ledger, PostgresLedger):
+        ledger.maintain_partitions(30)
+    return ledger
+
+
+@pytest.mark.parametrize("rate", [1, 0.4, 0.002])
+def test_the_share_of_late_labels_does_not_depend_on_the_rate(site: Site, rate: float) -> None:
+    ledger, requests = expire_a_prediction(site, rate), [f"order-{one}" for one in range(9000)]
+    ledger.append_predictions(answered(one) for at, one in enumerate(requests) if at % 3)
+
+    for start in range(0, 9000, 3000):
+        ledger.take_labels(label("churn", requests[start : start + 3000]))
+
+    counts = read_arrivals(ledger, site.clock())
+    assert (counts.new, counts.late) == (9000, pytest.approx(3000, rel=0.3))
+    (condition,) = LabelSync(site.clock).sync(ledger, ("", "churn"), None)
+    assert condition.reason == "LabelsTooLate"
+    assert condition.message.startswith("About") == (rate < 1)
+
+
+@sqlite_only
+def test_one_late_probe_is_a_straggler_and_other_deployments_are_counted_exactly(
+    site: Site,
+) -> None:
+    ledger = expire_a_prediction(site, 1, sample_rates={"fraud": 0.1})
+    ledger.append_predictions(predict("fraud", IDS[500:]))
+    probe = IDS[select_sample(IDS, PROBE_RATE).index(True)]
+
+    ledger.take_labels(label("fraud", [probe, *IDS[500:]]))
     assert read_arrivals(ledger, site.clock()).late == 0
+    ledger.take_labels(label("returns", IDS))
+    assert read_arrivals(ledger, site.clock()).late == 1000
 
 
 def test_recorded_inputs_get_their_labels_outside_the_sample(site: Site) -> None:

@@ -59,10 +59,11 @@ def _list_problems(
 ) -> Iterator[tuple[str, str]]:
     counts = read_arrivals(ledger, now)
     if counts.late >= max(_MIN_LATE, _MIN_LATE_SHARE * counts.new):
+        late = f"About {counts.late:,}" if counts.probes else f"{counts.late:,}"
         text = (
-            f"{counts.late:,} of {counts.new:,} recent labels in this namespace match no"
-            " prediction, and the ledger has deleted old predictions. Check their request IDs, or"
-            f" raise the retention period {_SETTING}"
+            f"{late} of {counts.new:,} recent labels in this namespace match no prediction, and the"
+            " ledger has deleted old predictions. Check their request IDs, or raise the retention"
+            f" period {_SETTING}"
         )
         yield "LabelsTooLate", text
     if maturity and (kept := ledger.read_retention_limit()) and kept < maturity:

@@ -1,16 +1,18 @@
 """What goes wrong with a namespace's labels: they are too late, or their import fails."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
 from pydantic import BaseModel
 
+from sluice_ledger.aggregate.commit_rows import UnmatchedLabel
+from sluice_ledger.archive.outcomes import MIN_PROBES, PROBE_RATE, select_probes
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
-from sluice_ledger.namespaces import qualify
+from sluice_ledger.namespaces import SEPARATOR, qualify
 from sluice_ledger.own_documents import Model, load_document, parse_document, save_document
 from sluice_ledger.snapshot import Execute
 
@@ -28,11 +30,14 @@ class LabelCounts(BaseModel):
 
     new: int = 0
     late: int = 0
+    probes: int = 0
+    """The late probes of sampled deployments, whose other late labels cannot be recognized."""
 
     def add(self, other: "LabelCounts") -> None:
         """Add the other counts to these."""
         self.new += other.new
         self.late += other.late
+        self.probes += other.probes
 
 
 class _Arrivals(BaseModel):
@@ -46,39 +51,56 @@ class _Failures(BaseModel):
 def count_arrivals(
     execute: Execute,
     outcomes: Iterable[tuple[RecordBatch, BatchResult]],
-    early: Mapping[str, int],
+    unmatched: Mapping[UnmatchedLabel, int],
     now: float,
+    is_sampled: Callable[[str], bool] = lambda _: False,
 ) -> None:
     """Add a commit to the daily counts, which begin with the first late label.
 
     Args:
         execute: The commit's transaction.
         outcomes: Its batches and their results.
-        early: By namespace, the stored labels whose first prediction is in this commit.
+        unmatched: See `Aggregator.unmatched`.
         now: The time, in seconds since the epoch.
+        is_sampled: Whether the labels of a scope may refer to predictions outside the sample.
     """
-    changes = defaultdict(LabelCounts, {name: LabelCounts(late=-n) for name, n in early.items()})
+    changes, has_expired = defaultdict[str, LabelCounts](LabelCounts), False
     for batch, result in outcomes:
         if batch.labels and result.new:
-            late = result.unanswered if result.retention_days else 0
-            changes[batch.namespace].add(LabelCounts(new=result.new, late=late))
+            changes[batch.namespace].new += result.new
+            has_expired |= bool(result.retention_days)
+    for (namespace, request, scope), count in unmatched.items():
+        if count > 0 and not has_expired:
+            continue
+        if not is_sampled(scope):
+            changes[namespace].late += count
+        elif select_probes([request.partition(SEPARATOR)[2] or request]):
+            changes[namespace].probes += count
     for namespace, change in changes.items():
-        # The sender of an early label may have omitted the namespace.
-        for owner in dict.fromkeys((namespace, "" if change.late < 0 else namespace)):
-            key = replace(_ARRIVALS, deployment=qualify(owner, NO_DEPLOYMENT))
-            days = _select_recent(load_document(execute, key, _Arrivals), now)
-            if days or change.late > 0:
-                days.setdefault(int(now // _DAY), LabelCounts()).add(change)
-                save_document(execute, key, _Arrivals(days=days), now)
-                break
+        _add_to_day(execute, namespace, change, now)
+
+
+def _add_to_day(execute: Execute, namespace: str, change: LabelCounts, now: float) -> None:
+    is_early = min(change.late, change.probes) < 0
+    # The sender of an early label may have omitted the namespace.
+    for owner in dict.fromkeys((namespace, "" if is_early else namespace)):
+        key = replace(_ARRIVALS, deployment=qualify(owner, NO_DEPLOYMENT))
+        days = _select_recent(load_document(execute, key, _Arrivals), now)
+        if days or max(change.late, change.probes) > 0:
+            days.setdefault(int(now // _DAY), LabelCounts()).add(change)
+            save_document(execute, key, _Arrivals(days=days), now)
+            break
 
 
 def read_arrivals(ledger: Ledger, now: float) -> LabelCounts:
-    """Return the counts of the last three days."""
+    """Return the counts of the last three days. `late` includes the estimate from `probes`."""
     total = LabelCounts()
     for arrivals in _read_shared(ledger, _ARRIVALS, _Arrivals):
         for counts in _select_recent(arrivals, now).values():
             total.add(counts)
+    if total.probes < MIN_PROBES:  # a single straggler must not count as a hundred
+        total.probes = 0
+    total.late = min(total.late + round(total.probes / PROBE_RATE), total.new)
     return total
 
 

@@ -18,6 +18,7 @@ from sluice_ledger.aggregate.commit_rows import (
     LedgerPosition,
     NewBlock,
     RowKey,
+    UnmatchedLabel,
     build_answer,
     build_key,
 )
@@ -57,8 +58,8 @@ class Aggregator:
         self._unjoined = _find_unjoined(existing, batches)
         self._tally = Tally(existing, position.last, position.log_start)
         self.rows = self._tally.rows
-        self.early_labels: Counter[str] = Counter()
-        """By namespace, the labels that were stored before their first prediction."""
+        self.unmatched = Counter[UnmatchedLabel]()
+        """The new labels without a prediction, minus those that have got their first one."""
         self._namespace = ""
         self._existing = existing
         self._position = position
@@ -180,7 +181,7 @@ class Aggregator:
         scopes = (own, strip_namespace(own), UNASSIGNED, *[SHARED] * is_first)
         if not (early := [one for one in dict.fromkeys(scopes) if one in labels]):
             return
-        self.early_labels[self._namespace] += 1
+        self.unmatched[UnmatchedLabel(self._namespace, key.request_id, early[0])] -= 1
         for scope in early:
             is_superseded = scope not in {own, SHARED} and own in labels
             # An unsampled prediction of another deployment may have been the first.
@@ -269,7 +270,9 @@ class Aggregator:
             self._tally.count_correction(key, scope, one.label)
             return "corrected"
         self._tally.count_label(key, scope, one.label)
-        self._unanswered += not (answered_by or self._is_recorded(key, scope))
+        if not (answered_by or self._is_recorded(key, scope)):
+            self._unanswered += 1
+            self.unmatched[UnmatchedLabel(self._namespace, key.request_id, scope)] += 1
         self._unpredicted.check(one.label, answered_by)
         return "new"
 

@@ -34,6 +34,14 @@ class RowKey(NamedTuple):
     row: int
 
 
+class UnmatchedLabel(NamedTuple):
+    """The namespace, request and scope of labels that have no prediction."""
+
+    namespace: str
+    request_id: str
+    scope: str
+
+
 class LabelKey(NamedTuple):
     """A row with the scope of one of its labels, or with the deployment of its review."""
 

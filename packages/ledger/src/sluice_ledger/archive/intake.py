@@ -1,8 +1,9 @@
 """Queues a commit's predictions for the archive, and selects the sample for the database."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from hashlib import sha256
 from itertools import compress
 from operator import not_
@@ -10,13 +11,15 @@ from typing import Any, Final
 
 from pydantic_core import to_json
 
-from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey
+from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey, UnmatchedLabel
 from sluice_ledger.archive import outcomes, shared_ids
 from sluice_ledger.archive.outcomes import Selection
 from sluice_ledger.archive.policy import ArchivePolicy, select_sample
 from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
 from sluice_ledger.columns import Columns, PredictionColumns, to_columns
-from sluice_ledger.records import Prediction
+from sluice_ledger.label_health import count_arrivals
+from sluice_ledger.records import SHARED, Prediction
+from sluice_ledger.scopes import UNASSIGNED, covers, strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 
 _FIELDS: Final = tuple(one for one in Prediction.__slots__ if one not in {"deployment", "revision"})
@@ -39,8 +42,8 @@ class Intake:
     def __init__(self, index: SubjectIndex, policy: ArchivePolicy | None, now: float) -> None:
         self._index, self._policy, self._now = index, policy, now
         self._selections: list[Selection] = []
-        self.early_labels = Counter[str]()
-        """By namespace, the stored labels that were unmatched until an unsampled prediction."""
+        self._unmatched = Counter[UnmatchedLabel]()
+        """The changes to `Aggregator.unmatched` by predictions outside the sample."""
 
     def select(self, batches: Sequence[RecordBatch]) -> Sequence[RecordBatch]:
         """Return the batches for the database, after those of any released labels and events."""
@@ -76,11 +79,35 @@ class Intake:
                 self._index.execute, self._is_sampled
             )
 
+    def count_labels(
+        self,
+        batches: Sequence[RecordBatch],
+        results: Sequence[BatchResult],
+        unmatched: Mapping[UnmatchedLabel, int],
+    ) -> None:
+        """Call `count_arrivals`. A held label counts when it arrives, not when it is released."""
+        arrived = list(zip(batches, results, strict=True))
+        if selections := self._selections:
+            arrived = arrived[-len(selections) :] + [
+                (replace(one.batch, labels=one.held), BatchResult(new=len(one.held)))
+                for one in selections
+            ]
+        self._unmatched.update(unmatched)
+        is_sampled = cache(self._covers_sampled)
+        count_arrivals(self._index.execute, arrived, self._unmatched, self._now, is_sampled)
+
     def report(self, results: tuple[BatchResult, ...]) -> tuple[BatchResult, ...]:
         """Return the outcomes of the submitted batches, given those of the selected ones."""
         if not self._selections:
             return results
         return tuple(map(Selection.report, self._selections, results[-len(self._selections) :]))
+
+    def _covers_sampled(self, scope: str) -> bool:
+        if self._policy is None:
+            return False
+        if scope in {UNASSIGNED, SHARED}:
+            return self._has_sampled(self._policy)
+        return self._is_sampled(strip_namespace(scope))
 
     def _has_sampled(self, policy: ArchivePolicy) -> bool:
         lowest = min((policy.sample_rate, *policy.sample_rates.values()))
@@ -137,8 +164,10 @@ class Intake:
             # Otherwise, every probe is in the sample.
             if is_new and (batch.subjects or rate < outcomes.PROBE_RATE):
                 skipped = set(compress(requests, map(not_, mask)))
-                self.early_labels[batch.namespace] += outcomes.add_probes(
-                    self._index, skipped, self._now
+                self._unmatched.subtract(
+                    UnmatchedLabel(batch.namespace, request, scope)
+                    for request, scope in outcomes.add_probes(self._index, skipped, self._now)
+                    if covers(scope, own["deployment"][0])
                 )
         sample = replace(batch, predictions=tuple(rows.take(compress(range(len(rows)), chosen))))
         stored = {one.request_id for one in sample.records}

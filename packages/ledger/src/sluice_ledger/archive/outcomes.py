@@ -27,7 +27,7 @@ from sluice_ledger.subject_index import SubjectIndex
 HOLD_SECONDS: Final = 6 * 3600
 PROBE_RATE: Final = 0.01
 MIN_PROBES: Final = 3
-"""If this many probes of a batch are unmatched and no record matches, all count as unmatched."""
+"""How many probes must be unmatched before they count for other records."""
 _HOLD: Final = """
 INSERT INTO held_outcome (request_id, row_index, body, namespace, arrived)
 SELECT {first}, CAST({second} AS integer), {third}, :namespace, :now FROM {rows}
@@ -65,6 +65,8 @@ class Selection:
     rest: BatchResult
     positions: Sequence[int] = ()
     """The original position of each remaining label or event, if any was left out."""
+    held: tuple[Label, ...] = ()
+    """The labels that are held for the first time."""
 
     def report(self, result: BatchResult) -> BatchResult:
         """Return the outcome of the whole batch, given that of the part."""
@@ -76,12 +78,19 @@ class Selection:
         return replace(result, **counts, refused=refused)
 
 
-def add_probes(index: SubjectIndex, unsampled: Collection[str], now: float) -> int:
-    """Record the probes among unsampled requests. Return how many labels have preceded them."""
-    if not (probes := _select_probes(unsampled)):
-        return 0
+def select_probes(requests: Collection[str]) -> set[str]:
+    """Return those of the request IDs that are probes."""
+    return set(compress(requests, select_sample(requests, PROBE_RATE)))
+
+
+def add_probes(
+    index: SubjectIndex, unsampled: Collection[str], now: float
+) -> list[tuple[str, str]]:
+    """Record the probes among unsampled requests. Return the request and scope of their labels."""
+    if not (probes := select_probes(unsampled)):
+        return []
     new = {one for (one,) in index.run(_ADD_PROBES, probes, now=now)}
-    return len(index.load_outcomes(new)[0])
+    return [(request, scope) for request, *_, scope in index.load_outcomes(new)[0]]
 
 
 def select_outcomes(
@@ -121,6 +130,7 @@ def select_outcomes(
             unsampled=fates["unsampled"],
         ),
         [place for place, one in enumerate(records) if is_kept(one)],
+        tuple(one for one in held if isinstance(one, Label)),
     )
 
 
@@ -158,7 +168,7 @@ def _find_missing(
         _find_known(index, batch, scope, requests),
         *(own for name, own in predicted.items() if covers(scope, name)),
     )
-    probes = _select_probes(missing)
+    probes = select_probes(missing)
     unmatched = probes - {one for (one,) in index.run(_PROBES, probes)}
     if missing == requests and unmatched == probes and len(probes) >= MIN_PROBES:
         return set() if batch.answered_only else missing - unmatched, "unanswered"
@@ -188,10 +198,6 @@ def _link_subjects(index: SubjectIndex, batch: RecordBatch, held: set[str], now:
     index.run(
         _LINK, [(keys[one.request_id], index.keys.digest(one.subject)) for one in links], now=now
     )
-
-
-def _select_probes(requests: Collection[str]) -> set[str]:
-    return set(compress(requests, select_sample(requests, PROBE_RATE)))
 
 
 def _format_outcome(record: Label | KpiEvent) -> str:
