@@ -249,7 +249,48 @@ def test_a_named_label_is_unsampled_although_another_deployment_has_its_row(site
 
     assert (taken.new, taken.unanswered, taken.unsampled) == (sampled, 0, 1000 - sampled)
     again = ledger.take_labels(label("fraud", IDS), answered_only=True)
-    assert (again.known, again.unsampled, again.refused) == (sampled, 1000 - sampled, ())
+    assert (again.known, again.unsampled, again.refused) == (1000, 0, ())
+
+
+def count_rows(ledger: ArchivingLedger, table: str) -> int:
+    with ledger._begin_read() as execute:
+        return execute(f"SELECT COUNT(*) FROM {table}", {})[0][0]
+
+
+def test_repeated_labels_and_events_are_held_and_counted_once(site: Site) -> None:
+    ledger = expire_a_prediction(site, NOBODY)
+    ledger.append_predictions(map(answered, IDS))
+    ledger.take_labels(truth(f"late{one}") for one in IDS)
+    labels = [replace(truth(one, row=row), subject=one) for one in IDS[:50] for row in (0, 1)]
+    events = [happened(one, "r1") for one in "ab"]
+
+    def submit() -> tuple[int, ...]:
+        results = ledger.take_labels(labels * 2), ledger.take_events(events)
+        return tuple(count for one in results for count in (one.unsampled, one.known))
+
+    def measure() -> tuple[int, ...]:
+        arrivals = read_arrivals(ledger, site.clock())
+        return arrivals.new, count_rows(ledger, "held_outcome"), count_rows(ledger, "unsampled")
+
+    assert submit() == (100, 100, 2, 0)
+    before = measure()
+    assert submit() == (0, 200, 0, 2)
+    assert (measure(), before[0]) == (before, 1100)
+
+
+def test_a_held_label_is_replaced_only_by_a_correction_of_its_own_scope(site: Site) -> None:
+    ledger = site.open(NOBODY)
+    ledger.append_labels([*map(truth, "abc"), *label("fraud", ["a"])])
+    ledger.in_namespace("shop").append_labels([truth("c", "0", correction=True)])
+
+    ledger.append_labels(truth("a", one, correction=True) for one in "020")
+    stale = ledger.take_labels([truth("a"), truth("b", "1.0")])
+
+    assert (stale.contradicting, stale.known, count_rows(ledger, "held_outcome")) == (1, 1, 5)
+    assert [(one.kept, one.refused) for one in stale.contradictions] == [("0", "1")]
+    bank = site.open(1).in_namespace("bank")
+    bank.append_predictions(map(answered, "abc"))
+    assert [one.label for one in bank.read_labelled("churn", "churn-a", 0).answers].count("0") == 1
 
 
 @sqlite_only

@@ -12,7 +12,7 @@ from typing import Any, Final
 from pydantic_core import to_json
 
 from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey, UnmatchedLabel
-from sluice_ledger.archive import outcomes, shared_ids
+from sluice_ledger.archive import held, outcomes, shared_ids
 from sluice_ledger.archive.outcomes import Selection
 from sluice_ledger.archive.policy import ArchivePolicy, select_sample
 from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
@@ -60,7 +60,7 @@ class Intake:
                 own[one.deployment].add(one.request_id)
                 predicted[one.deployment].add(one.request_id)
             if index.may_hold_outcomes:
-                released += outcomes.release_outcomes(index, batch.namespace, own)
+                released += held.release_outcomes(index, batch.namespace, own)
         if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
             selections = [
                 outcomes.select_outcomes(index, one, predicted, self._is_sampled, self._now)

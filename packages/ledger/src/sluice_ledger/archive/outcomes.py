@@ -10,35 +10,22 @@ rate. A probe that is in neither place is unmatched.
 """
 
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
-from itertools import compress, groupby
+from itertools import compress
 from typing import Final
 
-from pydantic_core import from_json, to_json
-
+from sluice_ledger.archive.held import Predicted, hold_outcomes
 from sluice_ledger.archive.policy import select_sample
-from sluice_ledger.batch import BatchResult, RecordBatch
+from sluice_ledger.batch import MAX_REPORTED, BatchResult, RecordBatch
 from sluice_ledger.namespaces import qualify
 from sluice_ledger.records import SHARED, KpiEvent, Label
 from sluice_ledger.scopes import covers, strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 
-HOLD_SECONDS: Final = 6 * 3600
 PROBE_RATE: Final = 0.01
 MIN_PROBES: Final = 3
 """How many probes must be unmatched before they count for other records."""
-_HOLD: Final = """
-INSERT INTO held_outcome (request_id, row_index, body, namespace, arrived)
-SELECT {first}, CAST({second} AS integer), {third}, :namespace, :now FROM {rows}
-"""
-_HELD: Final = """
-SELECT sequence, namespace, body FROM held_outcome
-WHERE request_id {texts} AND (namespace IN (:namespace, '') OR :namespace = '') ORDER BY sequence
-"""
-_RELEASE: Final = """
-DELETE FROM held_outcome WHERE sequence IN (SELECT CAST(value AS bigint) FROM {elements})
-"""
 _ADD_PROBES: Final = """
 INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}
 WHERE NOT EXISTS (SELECT 1 FROM unsampled WHERE request_id = value AND subject IS NULL)
@@ -49,12 +36,11 @@ _LINK: Final = """
 INSERT INTO unsampled (request_id, subject, arrived)
 SELECT {first}, decode({second}, 'hex'), :now FROM {rows}
 """
+_LINKED: Final = "SELECT request_id, subject FROM unsampled WHERE request_id {texts}"
 _WITH_INPUTS: Final = """
 SELECT request_id, deployment FROM review WHERE request_id {texts}
 UNION ALL SELECT request_id, deployment FROM input_request WHERE request_id {texts}
 """
-Predicted = Mapping[str, set[str]]
-"""The requests that each deployment has new predictions or inputs of."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,12 +56,13 @@ class Selection:
 
     def report(self, result: BatchResult) -> BatchResult:
         """Return the outcome of the whole batch, given that of the part."""
-        fates = ("new", "known", "erased", "unanswered", "unsampled")
+        fates = ("new", "known", "contradicting", "erased", "unanswered", "unsampled")
         counts = {one: getattr(result, one) + getattr(self.rest, one) for one in fates}
         refused = result.refused
         if self.positions:
             refused = tuple(replace(one, index=self.positions[one.index]) for one in refused)
-        return replace(result, **counts, refused=refused)
+        contradictions = (*result.contradictions, *self.rest.contradictions)[:MAX_REPORTED]
+        return replace(result, **counts, refused=refused, contradictions=contradictions)
 
 
 def select_probes(requests: Collection[str]) -> set[str]:
@@ -103,20 +90,19 @@ def select_outcomes(
     """Hold the labels and events that match neither a stored request nor one in `predicted`."""
     batch = selection.batch
     records: tuple[Label | KpiEvent, ...] = (*batch.labels, *batch.events)
-    missing, fates = dict[str, set[str]](), Counter[str]()
+    missing, fate = dict[str, set[str]](), dict[str, str]()
     for scope in {one.deployment for one in records}:
         if scope in {"", SHARED} or is_sampled(scope):
-            own = [one.request_id for one in records if one.deployment == scope]
-            missing[scope], fate = _find_missing(index, batch, scope, set(own), predicted)
-            fates[fate] += sum(one in missing[scope] for one in own)
+            own = {one.request_id for one in records if one.deployment == scope}
+            missing[scope], fate[scope] = _find_missing(index, batch, scope, own, predicted)
 
     def is_kept(one: Label | KpiEvent) -> bool:
         return one.request_id not in missing.get(one.deployment, ())
 
     if not (held := [one for one in records if not is_kept(one)]):
         return selection
-    rows = [(one.request_id, one.row, _format_outcome(one)) for one in held]
-    index.run(_HOLD, rows, namespace=batch.namespace, now=now)
+    result = hold_outcomes(index, batch.namespace, held, now)
+    fates = Counter(fate[one.deployment] for one in (*result.new, *result.corrections))
     _link_subjects(index, batch, {one.request_id for one in held}, now)
     labels, events = tuple(filter(is_kept, batch.labels)), tuple(filter(is_kept, batch.events))
     kept = replace(batch, labels=labels, events=events)
@@ -126,32 +112,15 @@ def select_outcomes(
         replace(
             rest,
             new=rest.new + fates["unanswered"],
+            known=rest.known + result.known,
+            contradicting=len(result.contradictions),
+            contradictions=tuple(result.contradictions),
             unanswered=fates["unanswered"],
             unsampled=fates["unsampled"],
         ),
         [place for place, one in enumerate(records) if is_kept(one)],
-        tuple(one for one in held if isinstance(one, Label)),
+        tuple(one for one in result.new if isinstance(one, Label)),
     )
-
-
-def release_outcomes(
-    index: SubjectIndex, namespace: str, predicted: Predicted
-) -> list[RecordBatch]:
-    """Remove and return the held records of some requests, in the order of their arrival."""
-    requests, held = set[str]().union(*predicted.values()), []
-    for sequence, sender, body in index.run(_HELD, requests, namespace=namespace):
-        record = from_json(body)
-        scope, request = record.get("deployment", ""), record["request_id"]
-        if any(request in own and covers(scope, name) for name, own in predicted.items()):
-            held.append((sequence, sender, record))
-    index.run(_RELEASE, [one[0] for one in held])
-    batches = []
-    for sender, rows in groupby(held, lambda one: one[1]):
-        records = [record for _, _, record in rows]
-        labels = tuple(Label(**one) for one in records if "label" in one)
-        events = tuple(KpiEvent(**one) for one in records if "label" not in one)
-        batches.append(RecordBatch(labels=labels, events=events, namespace=sender))
-    return batches
 
 
 def spell_requests(namespace: str, requests: Collection[str]) -> dict[str, str]:
@@ -195,11 +164,5 @@ def _link_subjects(index: SubjectIndex, batch: RecordBatch, held: set[str], now:
     """Keep whom a request is about, which its archived prediction may not specify."""
     links = [one for one in batch.subjects if one.request_id in held]
     keys = index.resolver.resolve_requests(batch.namespace, {one.request_id for one in links})
-    index.run(
-        _LINK, [(keys[one.request_id], index.keys.digest(one.subject)) for one in links], now=now
-    )
-
-
-def _format_outcome(record: Label | KpiEvent) -> str:
-    values = {name: getattr(record, name) for name in record.__slots__ if name != "subject"}
-    return to_json(values, fallback=float).decode()
+    wanted = {(keys[one.request_id], index.keys.digest(one.subject)) for one in links}
+    index.run(_LINK, wanted.difference(map(tuple, index.run(_LINKED, keys.values()))), now=now)
