@@ -90,7 +90,7 @@ class StagedRows:
         return not first and (second or 0) >= _SURE_ROWS
 
     def add_recent(self, rows: pa.Table) -> None:
-        """Store the rows of `RecentRows`, for the two methods below."""
+        """Store the rows of `RecentRows`, which `find_newest` and `iterate` require."""
         self._session.add_table("recent", rows)
 
     def find_newest(self, count: int, top_rank: float) -> pa.Table:
