@@ -654,3 +654,9 @@ def test_a_whole_decimal_is_the_same_request_id_as_its_integer(site, options):
     site.export("day", (Decimal("700.00"), 1, 1), (Decimal("7.50"), 1, 1))
     command = ["label", str(site.path / "day.parquet"), f"--home={site.folder}", *options]
     assert CliRunner().invoke(app, command).stdout == "2 new labels\n"
+
+
+def test_a_mistyped_deployment_is_named_when_no_label_matches(site):
+    site.add(("r1", "yes", 1))
+    with pytest.warns(SluiceWarning, match="of the deployment 'chrun' yet; check that name"):
+        assert site.load(deployment="chrun").unmatched == 1

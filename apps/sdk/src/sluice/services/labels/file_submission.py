@@ -111,7 +111,8 @@ def submit_records(
     warn_about_classes(unpredicted)
     ids = [one.record.request_id for records, _ in parts for one in records]
     if ids and counts["unanswered"] == len(ids):
-        warn_about_ids(what, ids)
+        first = next(one.record for records, _ in parts for one in records)
+        warn_about_ids(what, ids, first.deployment)
     if retention_days:
         warn(explain_expiry(what, retention_days))
     if refused:
@@ -137,16 +138,18 @@ def warn_about_classes(unpredicted: Iterable[str]) -> None:
         )
 
 
-def warn_about_ids(what: str, ids: Sequence[str]) -> None:
+def warn_about_ids(what: str, ids: Sequence[str], deployment: str) -> None:
     """Warn that no request ID matches a prediction, which is usually a mistake."""
     cut = (
         "; spreadsheets remove leading zeros, so if your IDs have any, import that column as text"
         if all(map(str.isdecimal, ids)) and not any(one.startswith("0") for one in ids)
         else ""
     )
+    scope = f" of the deployment {deployment!r}" * bool(deployment)
+    check = "check that name, and " * bool(deployment)
     warn(
-        f"none of these {what} matches a prediction yet; compare the first request_id, {ids[0]!r},"
-        f" with the IDs of your requests{cut}"
+        f"none of these {what} matches a prediction{scope} yet; {check}compare the first"
+        f" request_id, {ids[0]!r}, with the IDs of your requests{cut}"
     )
 
 

@@ -113,7 +113,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     if store.is_new or request.full:  # only these runs have seen every row
         report_import(ledger, _REJECTED + name, "", time.time())
         record_rejections(report)
-    _warn_about(report)
+    _warn_about(report, request.deployment)
     return report
 
 
@@ -170,7 +170,7 @@ def _run(
     return report
 
 
-def _warn_about(report: ImportReport) -> None:
+def _warn_about(report: ImportReport, deployment: str) -> None:
     counts = report.counts
     warn_about_classes(report.unpredicted)
     if counts["empty"]:
@@ -185,7 +185,7 @@ def _warn_about(report: ImportReport) -> None:
     if report.retention_days:
         warn(explain_expiry("labels", report.retention_days))
     elif counts["unanswered"] == counts["new"] > 0 == counts["known"] + counts["unsampled"]:
-        warn_about_ids("labels", [report.first_id])
+        warn_about_ids("labels", [report.first_id], deployment)
 
 
 def require_accepted(report: ImportReport) -> None:
