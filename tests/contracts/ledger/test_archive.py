@@ -4,7 +4,7 @@ import shutil
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
@@ -47,7 +47,7 @@ from sluice_operator.controller.label_sync import LabelSync
 from support.eventually import eventually
 from support.ledger.rows import answered, happened, queued, truth
 from support.ledger.service import service
-from support.ledger.world import Hands, new_database
+from support.ledger.world import Hands, new_database, shared_postgres
 from support.servers.object_store import object_store
 from support.tiers import integration
 
@@ -571,18 +571,18 @@ def test_files_that_are_restored_during_a_pass_are_not_deleted(site: Site, marke
 
 
 @sqlite_only
-def test_a_crash_after_an_erasure_has_deleted_a_file_leaves_none_missing(
+def test_a_crash_after_an_erasure_has_emptied_a_file_leaves_none_missing(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ledger, delete = site.open(), Folder.delete
+    ledger, write = site.open(), Folder.write
     ledger.append_predictions(of_users()[:1])
     ledger.flush_archive()
 
-    def crash(folder: Folder, name: str) -> None:
-        delete(folder, name)
+    def crash(folder: Folder, name: str, content: bytes) -> None:
+        write(folder, name, content)
         raise SystemExit
 
-    monkeypatch.setattr(Folder, "delete", crash)
+    monkeypatch.setattr(Folder, "write", crash)
     with pytest.raises(SystemExit):
         ledger.erase_subjects(["user-0"])
     monkeypatch.undo()
@@ -609,6 +609,77 @@ def test_a_restored_database_or_folder_repeats_nothing_and_stays_erased(site: Si
     ledger.maintain_archive(is_thorough=True)
 
     assert (site.select(), ledger.read_archive().archived) == ([(995,)], 995)
+
+
+def back_up(site: Site) -> Callable[[], None]:
+    """Copy the database, and return a function that restores the copy."""
+    site.stack.close()
+    if not site.url:
+        backup = (site.home / "ledger.db").read_bytes()
+    else:
+        copy = shared_postgres().database(site.url.rpartition("/")[2], "WAL_LOG")
+
+    def restore() -> None:
+        site.stack.close()
+        if site.url:
+            site.url = copy
+        else:
+            (site.home / "ledger.db").write_bytes(backup)
+
+    return restore
+
+
+@pytest.mark.parametrize("is_written", [True, False])
+def test_reapplied_erasures_cover_the_labels_and_inputs_of_unsampled_requests(
+    site: Site, is_written: bool
+) -> None:
+    ledger = site.open(NOBODY).in_namespace("bank")
+    ledger.append_predictions(answered(one, subject=digest_user(one)) for one in "abc")
+    ledger.append_predictions([answered("d", row_subject="eve"), answered("d", row=1)])
+    for one in "bc":
+        record_inputs(ledger, one)
+    ledger.append_labels([*map(truth, "abcd"), truth("d", row=1)])
+    if is_written:
+        ledger.flush_archive()
+    restore, ledger = back_up(site), site.open(NOBODY)
+    for subject in ("a", "b", "eve"):
+        ledger.erase_subjects([subject])
+    erasures = ledger.read_erasures()
+    restore()
+
+    report = (ledger := site.open(NOBODY).in_namespace("bank")).apply_erasures(erasures)
+
+    assert (report.counts.get("recorded_inputs"), report.problem) == (1, "")
+    assert (ledger.read_recording("churn").labelled, count_rows(ledger, "held_outcome")) == (1, 1)
+    assert ledger.take_labels([truth("a"), truth("d"), truth("d", row=1)]).erased == 2
+    assert site.select("request_id, row_index", "ORDER BY 1") == [("c", 0), ("d", 1)]
+
+
+def test_an_erasure_that_has_emptied_a_file_is_reapplied_too(site: Site) -> None:
+    ledger = site.open(NOBODY)
+    ledger.append_predictions([answered("a", row_subject="ann")])
+    ledger.append_labels([truth("a")])
+    ledger.flush_archive()
+    restore, ledger = back_up(site), site.open(NOBODY)
+    ledger.erase("ann")
+    erasures = ledger.read_erasures()
+    restore()
+
+    report = (ledger := site.open(NOBODY)).apply_erasures(erasures)
+
+    assert (report.problem, count_rows(ledger, "held_outcome"), site.select()) == ("", 0, [(0,)])
+
+
+def test_an_erasure_covers_a_held_label_whose_id_another_namespace_has_too(site: Site) -> None:
+    ledger = site.open(NOBODY, sample_rates={"fraud": 1})
+    ledger.in_namespace("shop").append_predictions(predict("fraud", ["a"]))
+    ledger.in_namespace("bank").append_predictions([answered("a", row_subject="ann")])
+    for namespace in ("bank", "post"):
+        ledger.in_namespace(namespace).append_labels(label("churn", ["a"]))
+
+    ledger.erase("ann")
+
+    assert count_rows(ledger, "held_outcome") == 1
 
 
 def test_an_archive_without_its_location_fails_erasures_until_it_has_expired(site: Site) -> None:

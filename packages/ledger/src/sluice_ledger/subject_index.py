@@ -49,6 +49,10 @@ INSERT INTO erased (request, row_index, day)
 SELECT decode({first}, 'hex'), CAST({second} AS integer), :day FROM {rows} WHERE true
 ON CONFLICT (request, row_index) DO UPDATE SET day = excluded.day WHERE erased.day < excluded.day
 """
+_DELETE_HELD = f"""
+DELETE FROM held_outcome
+WHERE request_id = :request AND namespace = :namespace AND :row IN (row_index, {ALL_ROWS})
+"""
 _OF_REQUESTS = "request_id {texts}"
 _OF_ROWS = "(request_id, {row}) IN (SELECT {first}, CAST({second} AS integer) FROM {rows})"
 _ANY_CONFLICT = "kind IN ('prediction', 'label', 'event') AND"
@@ -183,6 +187,7 @@ class SubjectIndex(ABC):
         reviewed = self.delete("review", rows)
         for table in (*self.DIALECT.copies, "unsampled", "held_outcome"):
             self.delete(table, rows)
+        self._delete_held(rows)
         self.erase_archived(requests | {one.partition(SEPARATOR)[2] or one for one in requests})
         whole = [one.request_id for one in rows if one.row == ALL_ROWS]
         self.run(f"DELETE FROM subject WHERE {_OF_REQUESTS}", whole)
@@ -218,6 +223,14 @@ class SubjectIndex(ABC):
             *self.run(f"{start} {_OF_REQUESTS} {end}", whole),
             *self.run(f"{start} {_OF_ROWS.replace('{row}', row)} {end}", single),
         ]
+
+    def _delete_held(self, rows: Collection[RowKey]) -> None:
+        """Delete the held records of qualified keys, which are stored with the sender's ID."""
+        parts = ((*one.request_id.partition(SEPARATOR), one.row) for one in rows)
+        for namespace, _, request, row in parts:
+            if request:
+                values = {"namespace": namespace, "request": request, "row": row}
+                self.execute(_DELETE_HELD, values)
 
     def _has_rows(self, table: str) -> bool:
         return bool(self.execute(_HAS_ROWS.format(table=table), {})[0][0])

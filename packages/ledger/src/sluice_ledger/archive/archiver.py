@@ -7,14 +7,14 @@ that the database does not know, after a crash or a restore, is adopted instead 
 
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
 from typing import Final
 
 import pyarrow as pa
 
 from sluice_ledger.aggregate.commit_rows import RowKey
-from sluice_ledger.archive import parquet
+from sluice_ledger.archive import parquet, restore
 from sluice_ledger.archive.catalog import NUMBERS, Catalog
 from sluice_ledger.archive.folder import FORGET_MISSING, name_day, name_file
 from sluice_ledger.archive.outcomes import spell_requests
@@ -86,6 +86,7 @@ class Archiver:
             logger.warning("Forgetting %d missing files, such as %s", len(missing), min(missing))
         elif missing:
             self.damaged[self._folder.location] = self._folder.explain_missing(missing)
+        changed = {}
         for name in sorted(known | sizes):
             if name < first_day:
                 self._folder.delete(name)
@@ -93,8 +94,9 @@ class Archiver:
             elif name in missing and may_forget:
                 self._catalog.forget(name)
             elif name in sizes and sizes[name] != known.get(name):
-                self._clean(name, sizes[name])
+                changed[name] = sizes[name]
             yield
+        yield from self._adopt(changed)
         if may_forget:
             self._folder.delete(FORGET_MISSING)
 
@@ -112,7 +114,8 @@ class Archiver:
                 done = [one for one, _ in pending]
                 catalog.change(f"DELETE FROM archive_erasure WHERE sequence {NUMBERS}", done)
             for name, size in catalog.select("SELECT name, size FROM archive_file WHERE is_dirty"):
-                self._clean(name, size)
+                if (table := self._read(name)) is not None:
+                    self._clean(name, table, size)
                 yield
 
     def _write_file(self, *, namespace: str, deployment: str) -> None:
@@ -120,7 +123,7 @@ class Archiver:
         waiting = catalog.select(_OLDEST, namespace=namespace, deployment=deployment)
         name, day = name_file(waiting[0][2], waiting[0][1]), name_day(waiting[0][2])
         if (content := self._folder.read(name)) is not None:
-            self._clean(name, len(content))
+            list(self._adopt({name: len(content)}))
             if name in self.damaged:
                 raise self.damaged[name]
             return
@@ -151,16 +154,40 @@ class Archiver:
                 with suppress(StoreError):  # a damaged file must not stop new ones
                     yield parquet.parse_file(content, name, list(parquet.IDENTITY))
 
-    def _clean(self, name: str, size: int) -> None:
-        """Delete a file's erased rows, and index the others."""
+    def _read(self, name: str) -> pa.Table | None:
+        """Return the rows of a file, unless it is damaged."""
         try:
-            table = self._catalog.read(name)
+            return self._catalog.read(name)
         except StoreError as error:
             if error.code != "ArchiveDamaged":
                 raise
             self.damaged[name] = error
-            return
-        namespace = "".join(table["namespace"][:1].to_pylist())
+            return None
+
+    def _adopt(self, sizes: Mapping[str, int]) -> Steps:
+        """Index unknown or changed files, after repeating their erasures in the database.
+
+        That takes a scan, so all files with tombstones share one, and are read again afterwards.
+        """
+        tombstones, later = set[parquet.Tombstone](), []
+        for name, size in sizes.items():
+            if (table := self._read(name)) is None:
+                continue
+            if own := parquet.list_tombstones(table):
+                tombstones |= own
+                later.append(name)
+            else:
+                self._clean(name, table, size)
+            yield
+        for namespace, rows in restore.find_erased_rows(self._catalog, tombstones).items():
+            self._erase_rows(namespace, rows)
+        for name in later:
+            self._clean(name, self._catalog.read(name), sizes[name])
+            yield
+
+    def _clean(self, name: str, table: pa.Table, size: int) -> None:
+        """Delete a file's erased rows, and index the others."""
+        namespace = parquet.get_first(table, "namespace")
         self._erase_listed(table, namespace)
         erased = self._find_erased(table, namespace)
         rows = parquet.list_rows(table, "request_id", "row_index") if erased else ()
@@ -168,7 +195,9 @@ class Archiver:
         if all(mask):
             self._catalog.register(name, table, size)
         else:
-            self._catalog.store(name, table.filter(mask))
+            digest = parquet.digest_request
+            stones = {(namespace, digest(one), row) for one in erased for row in erased[one]}
+            self._catalog.store(name, parquet.add_tombstones(table.filter(mask), stones))
             self.erased["archived_predictions"] += mask.count(False)
 
     def _erase_listed(self, table: pa.Table, namespace: str) -> None:
@@ -182,7 +211,10 @@ class Archiver:
             for request, row, names in parquet.list_rows(own, "request_id", "row_index", column):
                 found.add((request, ALL_ROWS if column == "subject" else row))
                 self.found.update(names.split())
-        while some := [found.pop() for _ in range(min(len(found), _ERASED_AT_ONCE))]:
+        self._erase_rows(namespace, found)
+
+    def _erase_rows(self, namespace: str, rows: set[tuple[str, int]]) -> None:
+        while some := [rows.pop() for _ in range(min(len(rows), _ERASED_AT_ONCE))]:
             with self._begin_subjects() as index:
                 keys = index.resolver.resolve_requests(namespace, {one for one, _ in some})
                 counts = index.erase_rows({RowKey(keys[one], row) for one, row in some})

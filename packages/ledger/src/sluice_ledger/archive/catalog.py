@@ -62,8 +62,9 @@ class Catalog:
         return parquet.parse_file(content, place, list(columns) or None)
 
     def store(self, name: str, table: pa.Table) -> None:
-        """Write and register a file, or delete it if it has no rows."""
-        if content := parquet.format_file(table) if len(table) else b"":
+        """Write and register a file, or delete it if it has neither rows nor tombstones."""
+        is_needed = len(table) or parquet.list_tombstones(table)
+        if content := parquet.format_file(table) if is_needed else b"":
             self.folder.write(name, content)
         self.register(name, table, len(content))
         if not content:  # after a crash, an unknown file is adopted, but a missing one is a problem
@@ -75,9 +76,9 @@ class Catalog:
         with self.begin_write() as execute:
             _delete_file(execute, name)
             self._run(execute, _FINISH, parquet.list_blocks(table))
-            if len(table):
-                values = {one: table[one][0].as_py() for one in ("namespace", "deployment")}
-                values |= {"count": len(table), "sampled": parquet.count_sampled(table)}
+            if size:
+                owner = {one: parquet.get_first(table, one) for one in ("namespace", "deployment")}
+                values = owner | {"count": len(table), "sampled": parquet.count_sampled(table)}
                 ((file,),) = execute(_ADD_FILE, {**values, "name": name, "size": size})
                 self._run(execute, _ADD_KEYS, keys, file=file)
 

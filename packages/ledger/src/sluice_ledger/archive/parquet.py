@@ -9,9 +9,10 @@ from zlib import crc32
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
-from pydantic_core import from_json
+from pydantic_core import from_json, to_json
 
 from sluice_ledger.archive_keys import hash_keys
+from sluice_ledger.batch import sha256_digest
 from sluice_ledger.errors import StoreError
 
 SCHEMA: Final = pa.schema(
@@ -37,11 +38,15 @@ IDENTITY: Final = ("request_id", "row_index", "revision", "prediction")
 """Rows of a deployment that are equal in these columns are duplicates."""
 _BLOCKS: Final = b"sluice.blocks"
 """The metadata with the digests of a file's blocks, which therefore need not be written again."""
+_ERASED: Final = b"sluice.erased"
+"""The metadata with the tombstones of a file's erased rows, which a restored database lacks."""
 _REPEATING: Final = [
     one for one in SCHEMA.names if one not in {"request_id", "predicted_at", "confidence"}
 ]
 _LAST_SECOND: Final = 253_402_214_400.0
 """The last day of the year 9999. A client may send any number as the time."""
+Tombstone = tuple[str, str, int]
+"""The namespace and `digest_request` of an erased request, and its row or `ALL_ROWS`."""
 
 
 def parse_blocks(blocks: Iterable[Sequence[Any]]) -> pa.Table:
@@ -123,6 +128,11 @@ def select_subjects(table: pa.Table, column: str, subjects: set[str]) -> pa.Tabl
     return select_rows(table, column, [one for one in cells if subjects.intersection(one.split())])
 
 
+def get_first(table: pa.Table, column: str) -> str:
+    """Return a text that all rows of a file share, such as the namespace."""
+    return "".join(table[column][:1].to_pylist())
+
+
 def list_rows(table: pa.Table, *names: str) -> Iterable[tuple[Any, ...]]:
     """Return the values of some columns, row by row."""
     return zip(*(table[name].to_pylist() for name in names), strict=True)
@@ -136,6 +146,22 @@ def with_blocks(table: pa.Table, digests: Iterable[bytes]) -> pa.Table:
 def list_blocks(table: pa.Table) -> list[str]:
     """Return the digests of `with_blocks`, in hexadecimal."""
     return str((table.schema.metadata or {}).get(_BLOCKS, b""), "ascii").split()
+
+
+def digest_request(request: str) -> str:
+    """Return the digest under which a file remembers an erased request."""
+    return sha256_digest(request)[:16].hex()
+
+
+def add_tombstones(table: pa.Table, tombstones: set[Tombstone]) -> pa.Table:
+    """Return the table with further tombstones in its metadata."""
+    text = to_json(sorted(tombstones | list_tombstones(table)))
+    return table.replace_schema_metadata({**(table.schema.metadata or {}), _ERASED: text})
+
+
+def list_tombstones(table: pa.Table) -> set[Tombstone]:
+    """Return the tombstones of `add_tombstones`."""
+    return set(map(tuple, from_json((table.schema.metadata or {}).get(_ERASED, b"[]"))))
 
 
 def format_file(table: pa.Table) -> bytes:
