@@ -43,6 +43,7 @@ from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
 from sluice_ledger.server.settings import SettingsError, settings_of
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_operator.controller.archive_condition import describe_archive
 from sluice_operator.controller.label_sync import LabelSync
 from support.eventually import eventually
 from support.ledger.rows import answered, happened, queued, truth
@@ -680,6 +681,31 @@ def test_an_erasure_covers_a_held_label_whose_id_another_namespace_has_too(site:
     ledger.erase("ann")
 
     assert count_rows(ledger, "held_outcome") == 1
+
+
+@pytest.mark.parametrize("rate", [0.3, 1])
+def test_sampled_predictions_that_a_restore_has_lost_are_reported(site: Site, rate: float) -> None:
+    rows = [answered(one, row_subject=one) for one in IDS]
+    kept, lost = (sum(select_sample(part, rate)) for part in (IDS[:200], IDS[200:]))
+    site.open(rate).in_namespace("bank").append_predictions(rows[:200])
+    restore, ledger = back_up(site), site.open(rate).in_namespace("bank")
+    ledger.append_predictions(rows[200:])
+    ledger.flush_archive()
+    restore()
+
+    (ledger := site.open(rate).in_namespace("bank")).flush_archive()
+
+    status, (condition,) = ledger.read_archive(), describe_archive(ledger, "churn")
+    assert len(ledger.read_predictions("churn", 0).predictions) == kept == status.sampled
+    assert f"the database lacks {lost} predictions" in condition.message
+    assert ledger.query(ArchiveQuery(deployment="fraud")).lost == 0
+    ledger.erase(IDS[200 + select_sample(IDS[200:], rate).index(True)])
+    with ledger._begin_write() as execute:
+        ledger._delete_expired(execute)
+    assert (ledger.read_archive().sampled, ledger.read_archive().lost) == (kept, lost - 1)
+    site.clock.turn(32 * DAY)
+    ledger.flush_archive()
+    assert ledger.read_archive().lost == 0
 
 
 def test_an_archive_without_its_location_fails_erasures_until_it_has_expired(site: Site) -> None:

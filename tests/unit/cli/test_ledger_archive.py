@@ -40,6 +40,20 @@ def test_an_archive_is_set_up_moved_erased_from_and_turned_off(tmp_path):
     assert sluice(tmp_path, "erase", "u8", "--yes").returncode == 0
 
 
+def test_the_status_reports_sampled_predictions_that_only_the_archive_has(tmp_path):
+    run(tmp_path, "ledger", "archive", "lake")
+    backup = (file := tmp_path / ".sluice/ledger.db").read_bytes()
+    with SqliteLedger(file) as ledger:
+        ledger.append_predictions(map(answered, "abc"))
+        ledger.flush_archive()
+    file.write_bytes(backup)
+
+    shown = sluice(tmp_path, "ledger", "archive", "--flush").stdout
+
+    assert "0 in the sample" in shown
+    assert "The database lacks 3 predictions" in shown
+
+
 @pytest.mark.parametrize(
     ("words", "expected"),
     [

@@ -3,6 +3,7 @@
 from typing import Final
 
 from sluice_core.text import format_message
+from sluice_ledger.archive_status import explain_loss
 from sluice_ledger.interface import Ledger
 from sluice_ledger.queries import ArchiveQuery
 
@@ -30,6 +31,8 @@ def describe_archive(ledger: Ledger, deployment: str) -> tuple[Condition, ...]:
             f"counts of predictions, pairs and labels refer to a {100 * found.sample_rate:g}%"
             f" sample ({found.sampled:,} of {found.archived + found.waiting:,} predictions)"
         )
+    if found.lost:
+        parts.append(explain_loss(found.lost))
     reason, text = (
         "ArchiveUnavailable" if problem else "Archiving",
         format_message("; ".join(parts)),

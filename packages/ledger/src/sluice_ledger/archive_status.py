@@ -12,6 +12,14 @@ IN_SCOPE: Final = "deployment = :name AND namespace IN (:namespace, :also)"
 LAST_SERVED: Final = f"""
 SELECT MAX(arrived) FROM archive_block WHERE {IN_SCOPE} AND revision = :revision AND served > 0
 """
+LOST_KIND: Final = "lost-sample"
+"""A document with the name of a file and its `ArchiveStatus.lost`. The API does not expose it."""
+LOST_FILES: Final = f"""
+archive_file JOIN (
+    SELECT name AS file_name, body FROM document WHERE kind = '{LOST_KIND}'
+) AS lost ON file_name = name
+"""
+_LOST: Final = f"SELECT COALESCE(SUM(CAST(body AS bigint)), 0) FROM {LOST_FILES} WHERE "
 _COUNTS: Final = "COALESCE(SUM(row_count), 0), COALESCE(SUM(sampled), 0)"
 _FILES: Final = f"SELECT {_COUNTS}, COALESCE(SUM(size), 0) FROM archive_file WHERE "
 _WAITING: Final = f"SELECT {_COUNTS}, MIN(arrived) FROM archive_block WHERE body IS NOT NULL AND "
@@ -31,9 +39,19 @@ class ArchiveStatus:
     """Predictions that are committed, but not in a file yet."""
     waited_seconds: float = 0.0
     sampled: int = 0
-    """How many of the archived and waiting predictions are in the sample."""
+    """How many of the archived and waiting predictions the database has."""
+    lost: int = 0
+    """Archived predictions of the sample that the database lacks, such as after a restore."""
     problem: str = ""
     """Why the last attempt to update the archive failed."""
+
+
+def explain_loss(count: int) -> str:
+    """Describe `ArchiveStatus.lost`."""
+    return (
+        f"the database lacks {count:,} prediction{'s' * (count != 1)} of the sample that the"
+        " archive has, probably because it was restored from an earlier backup"
+    )
 
 
 def find_scope(execute: Execute, key: str) -> Values:
@@ -48,11 +66,13 @@ def read_status(execute: Execute, now: float, scope: Values | None = None) -> Ar
     condition = IN_SCOPE if scope else "true"
     ((archived, sampled, size),) = execute(_FILES + condition, scope or {})
     ((waiting, more, oldest),) = execute(_WAITING + condition, scope or {})
+    ((lost,),) = execute(_LOST + condition, scope or {})
     return ArchiveStatus(
         archived=int(archived),
         bytes=int(size),
         waiting=int(waiting),
         waited_seconds=max(now - oldest, 0.0) if waiting else 0.0,
-        sampled=int(sampled + more),
+        sampled=int(sampled + more - lost),
+        lost=int(lost),
         problem="".join(one for (one,) in execute("SELECT message FROM archive_problem", {})),
     )

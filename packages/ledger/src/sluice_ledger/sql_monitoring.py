@@ -125,7 +125,7 @@ DELETE FROM document WHERE written < :before AND NOT EXISTS (
     SELECT 1 FROM activity
     WHERE activity.deployment = document.deployment AND activity.arrived >= :before
       AND (activity.revision = document.name OR document.kind IN ('state', 'retention'))
-)
+) AND NOT EXISTS (SELECT 1 FROM archive_file WHERE archive_file.name = document.name)
 """
 
 

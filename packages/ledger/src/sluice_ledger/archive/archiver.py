@@ -18,6 +18,7 @@ from sluice_ledger.archive import parquet, restore
 from sluice_ledger.archive.catalog import NUMBERS, Catalog
 from sluice_ledger.archive.folder import FORGET_MISSING, name_day, name_file
 from sluice_ledger.archive.outcomes import spell_requests
+from sluice_ledger.archive_status import LOST_FILES
 from sluice_ledger.batch import ALL_ROWS, sha256_digest
 from sluice_ledger.errors import StoreError
 from sluice_ledger.subject_index import SubjectIndex
@@ -41,6 +42,9 @@ _BODIES: Final = f"""
 SELECT row_count, body FROM archive_block WHERE sequence {NUMBERS} ORDER BY sequence
 """
 _LATEST: Final = f"SELECT name FROM archive_file WHERE {_OWN} ORDER BY name DESC LIMIT 2"
+_IS_COMPLETE: Final = f"""
+SELECT 1 FROM archive_file WHERE name = :name AND name NOT IN (SELECT name FROM {LOST_FILES})
+"""
 logger = logging.getLogger(__name__)
 
 Steps = Iterator[None]
@@ -192,12 +196,15 @@ class Archiver:
         erased = self._find_erased(table, namespace)
         rows = parquet.list_rows(table, "request_id", "row_index") if erased else ()
         mask = [{ALL_ROWS, row}.isdisjoint(erased.get(request, ())) for request, row in rows]
+        kept = table if all(mask) else table.filter(mask)
+        is_complete = self._catalog.select(_IS_COMPLETE, name=name)
+        lost = 0 if is_complete else restore.count_lost(self._begin_subjects, kept)
         if all(mask):
-            self._catalog.register(name, table, size)
+            self._catalog.register(name, table, size, lost)
         else:
             digest = parquet.digest_request
             stones = {(namespace, digest(one), row) for one in erased for row in erased[one]}
-            self._catalog.store(name, parquet.add_tombstones(table.filter(mask), stones))
+            self._catalog.store(name, parquet.add_tombstones(kept, stones), lost)
             self.erased["archived_predictions"] += mask.count(False)
 
     def _erase_listed(self, table: pa.Table, namespace: str) -> None:

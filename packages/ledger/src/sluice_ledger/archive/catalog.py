@@ -12,7 +12,8 @@ from pydantic_core import to_json
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive_keys import BUCKETS, find_files, hash_keys, pack_hashes
-from sluice_ledger.archive_status import IN_SCOPE
+from sluice_ledger.archive_status import IN_SCOPE, LOST_KIND
+from sluice_ledger.own_documents import PUT_DOCUMENT
 from sluice_ledger.snapshot import Execute, Rows, Values
 
 NUMBERS: Final = "IN (SELECT CAST(value AS bigint) FROM {elements})"
@@ -26,6 +27,9 @@ INSERT INTO archive_key SELECT CAST({first} AS integer), :file, decode({second},
 _DELETE_FILE: Final = "DELETE FROM archive_file WHERE name = :name RETURNING sequence"
 _DELETE_KEYS: Final = f"""
 DELETE FROM archive_key WHERE bucket IN {tuple(range(BUCKETS))} AND file = :file
+"""
+_DELETE_LOST: Final = f"""
+DELETE FROM document WHERE kind = '{LOST_KIND}' AND deployment = '' AND name = :name
 """
 _FINISH: Final = "UPDATE archive_block SET body = NULL WHERE digest {digests}"
 _WAITING: Final = """
@@ -61,17 +65,20 @@ class Catalog:
             raise self.folder.explain_missing([name])
         return parquet.parse_file(content, place, list(columns) or None)
 
-    def store(self, name: str, table: pa.Table) -> None:
+    def store(self, name: str, table: pa.Table, lost: int = 0) -> None:
         """Write and register a file, or delete it if it has neither rows nor tombstones."""
         is_needed = len(table) or parquet.list_tombstones(table)
         if content := parquet.format_file(table) if is_needed else b"":
             self.folder.write(name, content)
-        self.register(name, table, len(content))
+        self.register(name, table, len(content), lost)
         if not content:  # after a crash, an unknown file is adopted, but a missing one is a problem
             self.folder.delete(name)
 
-    def register(self, name: str, table: pa.Table, size: int) -> None:
-        """Index a file, and delete the bodies of its blocks in the same transaction."""
+    def register(self, name: str, table: pa.Table, size: int, lost: int) -> None:
+        """Index a file, and delete the bodies of its blocks in the same transaction.
+
+        `lost` is the number of its sampled rows that the database lacks.
+        """
         keys = pack_hashes(parquet.hash_table(table)) if len(table) else []
         with self.begin_write() as execute:
             _delete_file(execute, name)
@@ -81,6 +88,9 @@ class Catalog:
                 values = owner | {"count": len(table), "sampled": parquet.count_sampled(table)}
                 ((file,),) = execute(_ADD_FILE, {**values, "name": name, "size": size})
                 self._run(execute, _ADD_KEYS, keys, file=file)
+            if lost:  # its age does not matter, because it expires with the file
+                key = {"kind": LOST_KIND, "deployment": "", "name": name}
+                execute(PUT_DOCUMENT, {**key, "body": str(lost), "now": 0.0})
 
     def forget(self, name: str) -> None:
         """Remove a file from the index."""
@@ -112,5 +122,6 @@ class Catalog:
 
 
 def _delete_file(execute: Execute, name: str) -> None:
+    execute(_DELETE_LOST, {"name": name})
     for (file,) in execute(_DELETE_FILE, {"name": name}):
         execute(_DELETE_KEYS, {"file": file})

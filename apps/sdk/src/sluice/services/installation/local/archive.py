@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.policy import POLICY_FILE, S3, ArchivePolicy
 from sluice_ledger.archive.worker import ArchiveWorker
+from sluice_ledger.archive_status import explain_loss
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.validation import format_errors
 from sluice_operator.local_mode.home import Home
@@ -22,6 +23,7 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 
 OFF: Final = "off"
+_COUNTS: Final = ("archived", "bytes", "waiting", "sampled", "lost")
 
 
 def configure_archive(
@@ -63,7 +65,7 @@ def configure_archive(
         "location": status.location,
         "sampleRate": status.sample_rate,
         "sampleRates": policy.sample_rates if policy else {},
-        **{one: getattr(status, one) for one in ("archived", "bytes", "waiting", "sampled")},
+        **{one: getattr(status, one) for one in _COUNTS},
         "problem": status.problem or None,
     }
 
@@ -82,6 +84,7 @@ def format_archive(status: dict[str, Any]) -> list[str]:
             f"Predictions: {status['archived']:,} archived ({format_size(status['bytes'])}),"
             f" {status['waiting']:,} waiting, {status['sampled']:,} in the sample"
         ),
+        *([explain_loss(status["lost"]).capitalize()] if status["lost"] else []),
         *([f"Problem: {status['problem']}"] if status["problem"] else []),
     ]
 
