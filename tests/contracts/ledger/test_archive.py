@@ -20,8 +20,7 @@ from sluice_ledger.api_types import COLUMNS
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.ledger import ArchivingLedger
-from sluice_ledger.archive.outcomes import PROBE_RATE
-from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy, select_sample
+from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.columns import pack_columns, to_columns
@@ -39,6 +38,7 @@ from sluice_ledger.queries import (
 from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
 from sluice_ledger.records import Label, Prediction, Target
 from sluice_ledger.retention import Retention
+from sluice_ledger.sampling import PROBE_RATE, select_sample
 from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
 from sluice_ledger.server.settings import SettingsError, settings_of

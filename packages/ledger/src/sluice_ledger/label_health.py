@@ -8,12 +8,12 @@ from typing import Final
 from pydantic import BaseModel
 
 from sluice_ledger.aggregate.commit_rows import UnmatchedLabel
-from sluice_ledger.archive.outcomes import MIN_PROBES, PROBE_RATE, select_probes
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
 from sluice_ledger.namespaces import SEPARATOR, qualify
 from sluice_ledger.own_documents import Model, load_document, parse_document, save_document
+from sluice_ledger.sampling import MIN_PROBES, PROBE_RATE, select_probes
 from sluice_ledger.snapshot import Execute
 
 _DAY: Final = 86_400

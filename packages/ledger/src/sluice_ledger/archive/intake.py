@@ -14,11 +14,12 @@ from pydantic_core import to_json
 from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey, UnmatchedLabel
 from sluice_ledger.archive import held, outcomes, shared_ids
 from sluice_ledger.archive.outcomes import Selection
-from sluice_ledger.archive.policy import ArchivePolicy, select_sample
+from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
 from sluice_ledger.columns import Columns, PredictionColumns, to_columns
 from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.records import SHARED, Prediction
+from sluice_ledger.sampling import PROBE_RATE, select_sample
 from sluice_ledger.scopes import UNASSIGNED, covers, strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 
@@ -162,7 +163,7 @@ class Intake:
             for place in compress(places, mask):
                 chosen[place] = True
             # Otherwise, every probe is in the sample.
-            if is_new and (batch.subjects or rate < outcomes.PROBE_RATE):
+            if is_new and (batch.subjects or rate < PROBE_RATE):
                 skipped = set(compress(requests, map(not_, mask)))
                 self._unmatched.subtract(
                     UnmatchedLabel(batch.namespace, request, scope)

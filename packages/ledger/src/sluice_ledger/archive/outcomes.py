@@ -12,20 +12,16 @@ rate. A probe that is in neither place is unmatched.
 from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
-from itertools import compress
 from typing import Final
 
 from sluice_ledger.archive.held import Predicted, hold_outcomes
-from sluice_ledger.archive.policy import select_sample
 from sluice_ledger.batch import MAX_REPORTED, BatchResult, RecordBatch
 from sluice_ledger.namespaces import qualify
 from sluice_ledger.records import SHARED, KpiEvent, Label
+from sluice_ledger.sampling import MIN_PROBES, select_probes
 from sluice_ledger.scopes import covers, strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 
-PROBE_RATE: Final = 0.01
-MIN_PROBES: Final = 3
-"""How many probes must be unmatched before they count for other records."""
 _ADD_PROBES: Final = """
 INSERT INTO unsampled (request_id, arrived) SELECT value, :now FROM {elements}
 WHERE NOT EXISTS (SELECT 1 FROM unsampled WHERE request_id = value AND subject IS NULL)
@@ -63,11 +59,6 @@ class Selection:
             refused = tuple(replace(one, index=self.positions[one.index]) for one in refused)
         contradictions = (*result.contradictions, *self.rest.contradictions)[:MAX_REPORTED]
         return replace(result, **counts, refused=refused, contradictions=contradictions)
-
-
-def select_probes(requests: Collection[str]) -> set[str]:
-    """Return those of the request IDs that are probes."""
-    return set(compress(requests, select_sample(requests, PROBE_RATE)))
 
 
 def add_probes(

@@ -1,8 +1,6 @@
-"""The settings of the archive, and which predictions are in the sample."""
+"""The settings of the archive."""
 
 import re
-from collections.abc import Iterable
-from hashlib import blake2b
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -41,17 +39,6 @@ class ArchivePolicy(BaseModel, frozen=True, extra="forbid", hide_input_in_errors
     def get_rate(self, deployment: str) -> float:
         """Return the sample rate of a deployment."""
         return self.sample_rates.get(deployment, self.sample_rate)
-
-
-def select_sample(keys: Iterable[str], rate: float) -> list[bool]:
-    """Return whether each user or request ID is in the sample. A higher rate only adds keys.
-
-    The hash is independent of those that assign users to revisions and to the buckets of gates.
-    """
-    if rate >= 1:
-        return [True for _ in keys]
-    limit = int(rate * 2**64).to_bytes(8)
-    return [blake2b(b"archive " + one.encode()).digest() < limit for one in keys]
 
 
 def read_policy(ledger: Path) -> ArchivePolicy | None:
