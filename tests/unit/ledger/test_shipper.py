@@ -66,7 +66,7 @@ def test_a_ledger_outage_loses_no_record(world):
     place.parent.unlink()
 
     eventually(lambda: shipper.state.shipped == 2)
-    assert shipper.state.last_error == ""
+    eventually(lambda: shipper.state.last_error == "")  # it is cleared after the last segment
     assert arrived(place) == 2
 
 

@@ -1,4 +1,4 @@
-"""Rules that stop a rollout in which a user's own server is incomparable, or a model is replaced."""
+"""Rules that stop a rollout whose server is incomparable, or whose model has been replaced."""
 
 from datetime import timedelta
 
