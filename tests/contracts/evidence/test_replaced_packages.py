@@ -22,6 +22,7 @@ from support.prometheus.server import prometheus
 
 JUDGED, OTHER = "sha256:" + "a" * 64, "sha256:" + "b" * 64
 IMMEDIATE = {"type": "Immediate"}
+PAUSED = {"type": "Canary", "steps": [{"setWeight": 10}, {"pause": {}}]}
 
 
 class ScrapedStage(SimulatedStage):
@@ -97,8 +98,7 @@ def test_one_replica_of_stable_with_another_package_is_reported_until_it_is_rest
 
 
 def test_a_replaced_candidate_is_rolled_back_and_a_retry_judges_the_new_package(stage):
-    steps = [{"setWeight": 10}, {"pause": {}}]
-    stage.apply("churn", BETTER, strategy={"type": "Canary", "steps": steps})
+    stage.apply("churn", BETTER, strategy=PAUSED)
     candidate = stage.judge("candidate")
     stage.wait(lambda: candidate in stage.weights("churn"))
 
@@ -126,6 +126,26 @@ def test_undo_returns_only_to_the_package_that_was_judged(stage, found):
     serving = first if found == JUDGED else second
     assert stage.get(MODEL_DEPLOYMENT, "churn")["status"]["stable"]["name"] == serving
     stage.wait(lambda: stage.weights("churn") == {serving: 100})
+
+
+@pytest.mark.parametrize("is_promoted", [False, True])
+def test_a_reused_uri_keeps_the_package_for_undo_until_another_is_promoted(stage, is_promoted):
+    first = stage.judge("stable")
+    stage.apply("churn", BETTER, strategy=IMMEDIATE)
+    second = stage.until("churn", lambda now: now["phase"] == "Healthy" and now.get("undoTarget"))
+    stage.load(first, OTHER)
+    stage.apply("churn", GOOD, strategy=PAUSED)
+    stage.until("churn", lambda status: status["phase"] == "Paused")
+    stage.until_condition("SameIdentity")
+
+    stage.ask("churn", "Promote" if is_promoted else "Abort", first)
+    if not is_promoted:
+        stage.until("churn", lambda status: status["phase"] == "RolledBack")
+        stage.apply("churn", BETTER, strategy=PAUSED)
+    status = stage.until("churn", lambda status: status["phase"] == "Healthy")
+    assert status["stable"]["name"] == (first if is_promoted else second["stable"]["name"])
+    kept = f"{OTHER}#" if is_promoted else f"{JUDGED}#{JUDGED}"
+    assert status["identities"] == [f"{first}={kept}"]
 
 
 def test_a_pinned_package_costs_no_query(api):

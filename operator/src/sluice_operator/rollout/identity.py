@@ -1,7 +1,8 @@
 """Remembers the model that each revision first had at its URL or URI, and detects another one.
 
 A server's own version is certain. Answers to probes are not, because live features can change them.
-The version of a package is its digest.
+The version of a package is its digest. Its second part is the digest to which an undo may return,
+because the same URI can be rolled out again with other files.
 """
 
 from dataclasses import replace
@@ -11,8 +12,10 @@ from sluice_core.types import Revision, ServingStatus
 
 from sluice_operator.rollout.status import Status
 
+Identity = tuple[str, str]
 
-def get_identity(status: Status, revision: Revision) -> tuple[str, str]:
+
+def get_identity(status: Status, revision: Revision) -> Identity:
     """Return the first version and digest of a revision. An unknown one is empty."""
     known = dict(one.partition("=")[::2] for one in status.identities)
     return known.get(revision.name, "").partition("#")[::2]
@@ -25,12 +28,28 @@ def remember_identities(status: Status, serving: ServingStatus) -> Status:
     loaded = (status.stable, status.candidate, status.previous, status.standby)
     kept = set()
     for one in filter(None, (*loaded, status.undo_target, status.earlier_undo_target)):
-        pairs = zip(get_identity(status, one), _get_current(serving, one), strict=True)
-        parts = [first or current for first, current in pairs]
-        is_new = one == status.candidate and status.phase is Phase.PREPARING
-        if any(parts) and (status.going_back or not is_new):
+        remember = _remember_server if one.server else _remember_package
+        if any(parts := remember(status, one, _get_current(serving, one))):
             kept.add(f"{one.name}={'#'.join(parts)}")
     return replace(status, identities=tuple(sorted(kept)))
+
+
+def _remember_server(status: Status, revision: Revision, current: Identity) -> Identity:
+    if revision == status.candidate and status.phase is Phase.PREPARING and not status.going_back:
+        return "", ""
+    version, digest = get_identity(status, revision)
+    return version or current[0], digest or current[1]
+
+
+def _remember_package(status: Status, revision: Revision, current: Identity) -> Identity:
+    served, former = get_identity(status, revision)
+    is_target = revision in (status.undo_target, status.earlier_undo_target)
+    if revision == status.candidate and not status.going_back:
+        return "" if status.phase is Phase.PREPARING else served or current[0], former
+    if revision == status.stable:
+        return served or current[0], "" if status.phase is Phase.HEALTHY else former
+    served = former or served or current[0]
+    return served, served if is_target else ""
 
 
 def describe_change(
@@ -53,5 +72,5 @@ def describe_change(
     return ""
 
 
-def _get_current(serving: ServingStatus, revision: Revision) -> tuple[str, str]:
+def _get_current(serving: ServingStatus, revision: Revision) -> Identity:
     return serving.identities.get(revision.name, "").partition("#")[::2]

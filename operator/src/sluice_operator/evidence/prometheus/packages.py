@@ -48,7 +48,7 @@ class PackageAwareEngine:
         """See `ServingEngine.observe`. One replica with another package changes the identity."""
         serving = self.engine.observe(name)
         known = dict(
-            one.rstrip("#").partition("=")[::2] for one in self.status.get("identities", ())
+            one.partition("#")[0].partition("=")[::2] for one in self.status.get("identities", ())
         )
         identities = dict(serving.identities)
         for revision in serving.ready.intersection(self._list_unpinned()):
