@@ -47,3 +47,11 @@ def test_a_long_table_counts_its_periods_with_positives():
     flags = labels ^ (rng.random(len(days)) < 0.01)
     result = sluice.compare(labels, flags, flags, time=pd.to_datetime(days, unit="D"))
     assert_message(result.coverage, "10 of 20 periods with positives")
+
+
+def test_rows_on_days_without_labels_are_counted_in_a_note():
+    rng, days = np.random.default_rng(0), np.arange(28).repeat(100)
+    labels, old, new = rng.normal(100, 30, len(days)) + rng.normal(size=(3, len(days)))
+    labels[days % 7 > 4] = np.nan
+    result = sluice.compare(labels, old, new, time=pd.to_datetime(days, unit="D"))
+    assert "The comparison leaves out 800 rows on days without any label." in result.notes

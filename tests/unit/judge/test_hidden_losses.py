@@ -47,6 +47,38 @@ def test_days_without_labels_change_no_verdict(first, late_error, verdict):
     assert found.gates == without.gates
 
 
+@pytest.mark.parametrize("factor", [0.0, 1e9])
+def test_days_without_labels_count_if_the_candidate_differs_on_them(factor):
+    table = build_table(unlabelled=DAYS % 7 > 4)
+    assert compare_table(table, AMOUNT).verdict == "Safe"
+    table = replace(table, predictions=table.predictions.copy())
+    table.predictions[1, DAYS % 7 > 4] *= factor
+    assert compare_table(table, AMOUNT).verdict != "Safe"
+
+
+def test_a_candidate_that_changes_on_the_latest_unlabelled_days_is_not_safe():
+    table = build_table(late_error=3.0, unlabelled=DAYS >= 65)
+    found = compare_table(table, AMOUNT)
+    assert (found.verdict, found.gates[0].verdict) == ("Inconclusive", "Safe")
+    assert "3,000 rows on days without any label" in found.message
+
+
+def test_days_without_labels_count_if_they_have_a_segment_of_their_own():
+    is_gap = DAYS % 7 > 4
+    table = build_table(unlabelled=is_gap)
+    assert (
+        replace(table, segments={"shop": np.where(DAYS % 2, "a", "b")}).gaps.sum() == is_gap.sum()
+    )
+    assert replace(table, segments={"shop": np.where(is_gap, "a", "b")}).gaps is None
+
+
+def test_a_further_wild_prediction_does_not_hide_the_large_errors():
+    table = build_table()
+    table.predictions[1, ::2000] += 40
+    table.predictions[1, 7] += 2000
+    assert compare_table(table, AMOUNT).verdict == "TradeOff"
+
+
 @pytest.mark.parametrize(
     "labels",
     [
@@ -115,4 +147,4 @@ def test_a_corrected_label_takes_its_large_error_back():
         more = tally_page(MEASURES[TEST.kind], PairRows(page, QUERY, reference), 0, Tally())
         found.append((tally := add_tallies(tally, more)).excess)
     excess = 40**2 - 7.5**2
-    assert found == [(0, excess, excess**2), (excess, 0, excess**2)]
+    assert found == [(0, excess, 0, 1), (excess, 0, 1, 0)]

@@ -161,9 +161,9 @@ class Tally:
     """Present for a table, which is judged once. Backtests of earlier releases lack it."""
     outliers: tuple[int, int] = (0, 0)
     """How many predictions of stable, and of the candidate, were far above all usual ones."""
-    excess: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0.0,) * 3
+    excess: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0.0,) * 4
     """What the limit on a row's error has taken from the losses of stable and of the candidate,
-    followed by the sum of the rows' squared differences between the two."""
+    followed by the number of rows in which it has taken more from each than from the other."""
     weighted: Annotated[tuple[int, int], Field(exclude_if=lambda one: not any(one))] = (0, 0)
     """For a weighted metric in a shadow: how many pairs have a valid weight, and how many none."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False

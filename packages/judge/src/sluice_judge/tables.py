@@ -11,7 +11,7 @@ from sluice_core.tally import Extent, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs import table
-from sluice_judge.pairs.label_gaps import find_gaps
+from sluice_judge.pairs.label_gaps import find_gaps, is_ordinary
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.reader import build_checked_reference, get_reference_limit
 from sluice_judge.pairs.rows import (
@@ -70,7 +70,7 @@ class PairTable:
     def tally_all(self, requests: Iterable[tuple[str, TallyQuery, Collection[str]]]) -> list[Tally]:
         """Return the result of `tally` for each request, in one pass over the rows.
 
-        Days for which no labels were collected are left out, unless a default label covers them.
+        The `gaps` are left out, unless a default label covers them.
         """
         requests = list(requests)
         has_default = any(query.default_label is not None for _, query, _ in requests)
@@ -78,9 +78,15 @@ class PairTable:
         return rows._sum(requests)  # noqa: SLF001 - own class
 
     @cached_property
+    def gaps(self) -> BoolArray | None:
+        """The rows on days without any label, unless there are none or they are unusual."""
+        found, outputs = find_gaps(self.labels, self.times), (self.predictions, self.confidences)
+        is_left_out = found is not None and is_ordinary(found, outputs, self.segments.values())
+        return found if is_left_out else None
+
+    @cached_property
     def _without_gaps(self) -> "PairTable | None":
-        gaps = find_gaps(self.labels, self.times)
-        return None if gaps is None else self.select(~gaps)
+        return None if self.gaps is None else self.select(~self.gaps)
 
     def _sum(self, requests: Iterable[tuple[str, TallyQuery, Collection[str]]]) -> list[Tally]:
         layout, sums = self._layout, [self._start_sums(*one) for one in requests]

@@ -7,17 +7,21 @@ import numpy as np
 from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric
 from sluice_core.tally import ModelObjective, Tally
+from sluice_core.text import format_count
+from sluice_core.types import Verdict
 
 from sluice_judge import policy
 from sluice_judge.compare.result import Comparison, build_comparison
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
 from sluice_judge.outcome import GateOutcome, get_proven_concern
+from sluice_judge.pairs.label_gaps import differs_more, find_gaps
 from sluice_judge.pairs.rows import is_present
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.segment_evidence import ColumnEvidence
 from sluice_judge.tables import PairTable
 
+_GAP_FACTOR: Final = 3
 _OUTLIER_FACTOR: Final = 20
 """As in a hold-out, an error above this multiple of the mean does not widen the margin further."""
 
@@ -54,7 +58,19 @@ def compare_table(
         _judge(fill_gate(one), _list_columns(one, table), tally, is_required=one in required)
         for one, tally in zip(gates, tallies, strict=True)
     ]
-    return build_comparison(table, objective, outcomes)
+    return _check_gaps(build_comparison(table, objective, outcomes), table)
+
+
+def _check_gaps(found: Comparison, table: PairTable) -> Comparison:
+    """Withhold Safe if the labels say little about days without any, such as the latest ones."""
+    gaps = find_gaps(table.labels, table.times) if found.verdict == Verdict.SAFE else None
+    if gaps is None or not differs_more(gaps, (table.predictions, table.confidences), _GAP_FACTOR):
+        return found
+    return found.withhold_safety(
+        f"the models differ over {_GAP_FACTOR} times as much in the"
+        f" {format_count(int(gaps.sum()), 'row')} on days without any label",
+        "check those predictions, and add their labels or remove the rows",
+    )
 
 
 def _choose_margin(metric: Metric, table: PairTable) -> float:

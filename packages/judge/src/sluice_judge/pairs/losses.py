@@ -171,12 +171,13 @@ class SquaredError(ScoreLoss):
         cap, predictions = rows.query.error_cap or rows.outlier_limit, rows.page.predictions
         is_far = is_counted & (np.abs(predictions - labels) > _WIDEST * cap).any(axis=0)
         if not is_far.any():
-            return np.zeros(3)
+            return np.zeros(4)
         errors = np.abs(predictions - _move_labels(rows, labels, cap))[:, is_far]
         # `outliers` counts larger predictions, which would erase the digits of this sum.
         errors = np.fmin(errors, rows.outlier_limit)
         stable, candidate = np.maximum(errors**2 - (_WIDEST * cap) ** 2, 0.0)
-        return np.array((stable.sum(), candidate.sum(), np.square(candidate - stable).sum()))
+        sums: FloatArray = np.sum((stable, candidate, stable > candidate, candidate > stable), 1)
+        return sums
 
     @override
     def describe(self, test: GateHypotheses, sample: Sample) -> str:

@@ -153,7 +153,7 @@ class Measure(ABC):
 
     def sum_excess(self, rows: PairRows, labels: Values, is_counted: BoolArray) -> FloatArray:
         """Return `Tally.excess` of these rows."""
-        return np.zeros(3)
+        return np.zeros(4)
 
     def compute_similarity(self, rows: PairRows) -> FloatArray | None:
         """Return a loss and a scale for each row, assuming that stable's probabilities are true.

@@ -160,7 +160,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
-    excess = np.zeros(3)
+    excess = np.zeros(4)
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = (is_marked if measure.only_positives else is_labelled) & rows.has_weight

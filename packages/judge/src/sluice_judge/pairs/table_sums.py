@@ -105,7 +105,7 @@ class TableSums:
 
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
-        self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(3)
+        self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(4)
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""

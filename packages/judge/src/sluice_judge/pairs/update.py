@@ -38,7 +38,7 @@ from sluice_judge.segments import (
 
 _LOSS_DIGITS = 6
 _CLEAR_EXCESS = 2.33
-"""The normal score of a 1% chance, which takes at least six rows."""
+"""The score of a 1% chance in a sign test, which takes at least six rows."""
 _UPLOAD_SECONDS = 600
 """How long the upload of a file that is sorted by outcome may take."""
 _ONLY_CANDIDATE_WRONG, _ONLY_STABLE_WRONG = (0, 0, 1, 0, 1, 0), (0, 1, 0, 1, 0, 0)
@@ -124,8 +124,8 @@ def _judge_labels(
 def _check_large_errors(test: GateHypotheses, usable: UsableTally, after: Evidence) -> Evidence:
     """Raise a concern if more than a few wild rows take the loss beyond the margin."""
     assert after.paired
-    stable, candidate, squares = usable.tally.excess
-    is_clear = squares > 0 and candidate - stable > _CLEAR_EXCESS * sqrt(squares)
+    stable, candidate = usable.tally.excess[2:]
+    is_clear = candidate - stable > _CLEAR_EXCESS * sqrt(max(candidate + stable, 1.0))
     if after.verdict is Verdict.HARM or after.paired.concern or not is_clear:
         return after
     if not after.paired.loss <= test.margin < usable.estimate_whole_loss(test, excess=True):

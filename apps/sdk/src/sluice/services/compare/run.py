@@ -49,7 +49,7 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
     notes: list[str] = []
     table, objective, is_missing = _read_table(data, options, notes)
     pa.default_memory_pool().release_unused()
-    gaps = list(_describe_gaps(table.labels, is_missing, objective))
+    missing = list(_describe_missing(table.labels, is_missing, objective))
     table = dated = _leave_out(
         table, is_missing[0] | is_missing[1], "without both predictions", notes
     )
@@ -58,9 +58,9 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
     found = _check_fit(compare_table(dated, objective, options.margin), dated, objective, notes)
     if has_copies(dated):
         found = _check_without_copies(found, dated, objective, options.margin, notes)
-    if gaps:
+    if missing:
         remedy = "add the missing predictions, or remove these rows"
-        found = found.withhold_safety("; ".join(gaps), remedy)
+        found = found.withhold_safety("; ".join(missing), remedy)
     found = _check_minority(found, dated, objective)
     if dated is not table and found.verdict == Verdict.SAFE:
         whole = compare_table(replace(table, times=None), objective, options.margin)
@@ -78,13 +78,20 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
         notes.append(
             "The candidate's predictions equal the labels. Check that you passed the right columns."
         )
-    notes += filter(None, (check_memorized(dated), check_approved_only(dated)))
+    notes += filter(None, (_note_gaps(dated), check_memorized(dated), check_approved_only(dated)))
     metrics = list_goal_metrics(found) | compute_metrics(dated, objective)
     notes += describe_clipping(found.gates[0], metrics)
     return ComparisonResult(**vars(found), metrics=metrics, notes=tuple(notes))
 
 
-def _describe_gaps(
+def _note_gaps(table: PairTable) -> str:
+    if table.gaps is None:
+        return ""
+    rows = format_count(int(table.gaps.sum()), "row")
+    return f"The comparison leaves out {rows} on days without any label."
+
+
+def _describe_missing(
     labels: Values, is_missing: BoolArray, objective: ModelObjective
 ) -> Iterator[str]:
     """Yield why the rows that only one model predicts can hide a loss."""
