@@ -7,6 +7,7 @@ import sqlite3
 import subprocess
 import sys
 import time
+import warnings
 from contextlib import closing, nullcontext
 from dataclasses import replace
 from datetime import date, timedelta
@@ -660,3 +661,136 @@ def test_a_mistyped_deployment_is_named_when_no_label_matches(site):
     site.add(("r1", "yes", 1))
     with pytest.warns(SluiceWarning, match="of the deployment 'chrun' yet; check that name"):
         assert site.load(deployment="chrun").unmatched == 1
+
+
+def rewrite(site, *rows):
+    """Replace all rows of the table, or of the folder's only file."""
+    if site.query:
+        site.execute("DELETE FROM outcome")
+        site.add(*rows)
+    else:
+        site.export("all", *rows)
+
+
+@pytest.fixture(params=["query", "folder"])
+def any_site(site, request):
+    if request.param == "folder":
+        site.use_folder()
+    return site
+
+
+def load_interrupted(site, monkeypatch, *, is_stored, calls=1, **options):
+    take, left = SqliteLedger.take_labels, iter(range(calls - 1, -1, -1))
+
+    def fail(ledger, labels, **flags):
+        if next(left):
+            return take(ledger, labels, **flags)
+        if is_stored:
+            take(ledger, labels, **flags)
+        raise StoreError("the connection was lost", code="DatabaseFailed")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", fail)
+        site.fail("DatabaseFailed", **options)
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("mark", [2, None])
+def test_a_new_old_row_waits_for_its_prediction(any_site, monkeypatch, mark, is_interrupted):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
+    any_site.load()
+    rewrite(any_site, *rows, ("r50", 0, mark))
+    if is_interrupted:
+        load_interrupted(any_site, monkeypatch, is_stored=False)
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "imported 1 row")
+        result = any_site.load()
+    any_site.ledger.append_predictions([answered("r50", confidence=0.5)])
+    assert (result.new, result.unmatched, any_site.labels.get(50)) == (1, 1, 0)
+
+
+def test_skipped_old_rows_that_may_be_new_cause_a_warning(any_site, monkeypatch):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 100)
+    rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
+    any_site.load()
+    rewrite(any_site, *rows[1:], ("r50", 0, 2))
+    with pytest.warns(SluiceWarning, match="skipped 1 old row .*full"):
+        any_site.load()
+    assert any_site.load(full=True).new == 1
+
+
+def test_a_resumed_import_warns_about_rows_skipped_before_its_interruption(site, monkeypatch):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 1)
+    site.use_folder()
+    rewrite(site, *(rows := [(f"r{n}", 1, n) for n in range(30)]))
+    site.load()
+    rewrite(site, *rows[20:], *((f"early{n}", 1, n) for n in range(20)))
+    load_interrupted(site, monkeypatch, is_stored=False, calls=3)
+    with pytest.warns(SluiceWarning, match="skipped 20 old rows"):
+        site.load()
+    assert site.load() == Submission()
+
+
+def test_a_late_file_is_imported_although_a_larger_old_one_is_deleted(site, monkeypatch):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    site.use_folder()
+    site.export("first", *((f"r{n}", 1, n) for n in range(4)))
+    site.export("second", *((f"r{n}", 1, n) for n in range(4, 12)))
+    site.load()
+    (site.path / "first.parquet").unlink()
+    site.export("late", ("r1", 1, 5), ("r50", 0, 5))
+    assert site.load() == Submission(new=1, duplicate=1, unmatched=1)
+
+
+def test_a_tie_is_imported_once_the_wrong_row_is_deleted(any_site):
+    rewrite(any_site, ("r0", 0, 1), ("r0", 1, 1), ("r1", 0, 1))
+    any_site.fail("RecordsRejected")
+    assert any_site.load() == Submission()
+    rewrite(any_site, ("r0", 0, 1), ("r1", 0, 1))
+    assert (any_site.load(), any_site.labels) == (Submission(new=1), {0: 0, 1: 0})
+
+
+def test_a_tie_before_an_interruption_is_not_remembered(any_site, monkeypatch):
+    rows = [(f"r{n}", 1, 1) for n in range(40)]
+    rewrite(any_site, *rows, *((f"r{n}", 0, 1) for n in range(15)))
+    load_interrupted(any_site, monkeypatch, is_stored=False, calls=3)
+    any_site.fail("RecordsRejected")
+    rewrite(any_site, *rows)
+    assert (any_site.load().new, len(any_site.labels)) == (15, 40)
+
+
+@pytest.mark.parametrize("listed", [0, 100])
+def test_a_label_that_the_ledger_refused_is_submitted_again(site, monkeypatch, listed):
+    def refuse(ledger, labels):
+        result = take(ledger, [replace(one, label="x") for one in labels])
+        return replace(result, refused=result.refused[:listed])
+
+    take = SqliteLedger.take_labels
+    site.add(("r0", 1, 1), ("r1", 1, 1))
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", refuse)
+        site.fail("RecordsRejected")
+    site.execute("UPDATE outcome SET label = 0 WHERE request_id = 'r1'")
+    assert site.load() == Submission(new=2)
+
+
+def test_a_label_that_changes_back_after_a_failed_run_is_corrected(any_site, monkeypatch):
+    options = {"watermark": "", "correct": True, "incremental": True}
+    rewrite(any_site, ("r0", 0, 1), ("r1", 0, 1))
+    any_site.load(**options)
+    rewrite(any_site, ("r0", 1, 1), ("r1", 0, 1))
+    load_interrupted(any_site, monkeypatch, is_stored=True, **options)
+    rewrite(any_site, ("r0", 0, 1), ("r1", 0, 1))
+    assert (any_site.load(**options), any_site.labels) == (Submission(corrected=1), {0: 0, 1: 0})
+
+
+def test_reloading_the_newest_rows_does_not_undo_a_manual_correction(any_site):
+    rewrite(any_site, *(rows := [("r0", 0, 1), ("r1", 1, 1), ("r1", 0, 2), ("r2", 0, 2)]))
+    any_site.load()
+    any_site.ledger.take_labels([truth(one, "1", correction=True) for one in ("r1", "r2")])
+    rewrite(any_site, *rows[:2])
+    any_site.load()
+    rewrite(any_site, *rows)
+    assert (any_site.load(), any_site.labels) == (Submission(), {0: 0, 1: 1, 2: 1})

@@ -65,11 +65,13 @@ def read_files(
         known.get(key) or found.get(at, Part()).model_copy(update={"key": key})
         for at, key in enumerate(keys)
     ]
-    _skip_compacted([one for one in parts if one.key not in known], replaced)
+    added = [at for at, key in enumerate(keys) if key not in known]
+    _skip_compacted([parts[at] for at in added], replaced)
     return Changes(
         parts=parts,
         behind=max(older - sum(one.rows for one in replaced), 0),
         may_repeat=bool({one.key for one in before}.difference(keys)),
+        replacements=[(added, replaced)],
     )
 
 

@@ -1,6 +1,7 @@
 """What an import has submitted. The ledger stores it, so it is restored with the labels."""
 
 from collections.abc import Iterable
+from enum import IntEnum
 from typing import Final, Generic
 
 from pydantic import BaseModel
@@ -12,6 +13,14 @@ POSITIONS: Final = 1 << 32
 """A hash of its request ID gives each row a position below this. Rows are sent in that order."""
 NO_RANK: Final = -1e300
 """The rank of a row without a watermark, which is older than all others."""
+
+
+class OldRows(IntEnum):
+    """Whether some rows of a part are new although they are too old to be recognized."""
+
+    REPEATED = 0
+    MAYBE_NEW = 1
+    SOME_NEW = 2
 
 
 class Part(BaseModel):
@@ -28,6 +37,8 @@ class Part(BaseModel):
     """The sum of the rows' hashes."""
     sent: int = POSITIONS
     """The ledger has acknowledged all rows before this position."""
+    old_rows: OldRows = OldRows.REPEATED
+    """It applies only until the part has been sent."""
 
 
 def find_top_rank(parts: Iterable[Part]) -> float:
@@ -45,12 +56,24 @@ class Progress(BaseModel):
     parts: list[Part] = []
     may_repeat: bool = False
     """Whether the unfinished parts replace earlier ones, and so may have submitted rows."""
+    has_rejected: bool = False
+    """Whether an unfinished run has rejected rows."""
+    skipped: int = 0
+    """The rows that an unfinished run has skipped although they may be new."""
+
+    def list_starts(self) -> list[int]:
+        """Return for each part the position before which unlisted rows may have been rejected."""
+        sent = (one.sent for one in self.parts)
+        return [one if self.has_rejected or one == POSITIONS else 0 for one in sent]
 
     def advance(self, position: int) -> "Progress":
         """Return the progress after all rows before a position have been acknowledged."""
         parts = [one.model_copy(update={"sent": max(one.sent, position)}) for one in self.parts]
-        may_repeat = self.may_repeat and position < POSITIONS
-        return self.model_copy(update={"parts": parts, "may_repeat": may_repeat})
+        if position < POSITIONS:
+            return self.model_copy(update={"parts": parts})
+        for part in parts:
+            part.old_rows = OldRows.REPEATED
+        return Progress(columns=self.columns, watermark_kind=self.watermark_kind, parts=parts)
 
 
 class ImportDocument(Generic[Model]):

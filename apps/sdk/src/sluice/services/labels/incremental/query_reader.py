@@ -83,7 +83,8 @@ def read_query(
         part.key, part.is_time = staged.find_watermark(part.rank), query.has_times
     pairs = zip(ranges, parts, strict=False)
     behind = sum(max(new.rows - old.rows, 0) for old, new in pairs if new.key == old.key)
-    return Changes(parts=parts, behind=behind)
+    replacements = [([at], ranges[at : at + 1]) for at in range(first, len(parts))]
+    return Changes(parts=parts, behind=behind, replacements=replacements)
 
 
 def _find_first(ranges: list[Part], counts: Counter[int]) -> int:
@@ -106,6 +107,7 @@ def _merge_ranges(ranges: list[Part]) -> list[Part]:
         newer.rows += older.rows
         newer.checksum += older.checksum
         newer.sent = min(newer.sent, older.sent)
+        newer.old_rows = max(newer.old_rows, older.old_rows)
     return ranges
 
 

@@ -4,10 +4,12 @@ The ledger cannot do that: it forgets expired labels, and a person may have corr
 """
 
 from base64 import b64decode, b64encode
+from collections.abc import Set as AbstractSet
 from math import inf, nextafter
 from typing import Final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pydantic import BaseModel
 
@@ -33,11 +35,29 @@ class RecentRows(BaseModel):
             return _SCHEMA.empty_table()
         return pq.read_table(pa.BufferReader(b64decode(self.parquet)))
 
-    def add_staged(self, staged: StagedRows, top_rank: float) -> "RecentRows":
+    def drop_changed(self, staged: StagedRows, floor: float) -> "RecentRows":
+        """Return the rows that still describe the ledger if a run stops halfway."""
+        rows = staged.find_unchanged(floor)
+        if len(rows) == len(self.to_table()):
+            return self
+        return RecentRows(parquet=_encode(rows), floor=self.floor)
+
+    def add_staged(self, staged: StagedRows, floor: float, top_rank: float) -> "RecentRows":
         """Return the newest rows after a run, whose source has no rank above `top_rank`."""
-        newest = staged.find_newest(RECENT_ROWS + 1, top_rank)
+        newest = staged.find_newest(RECENT_ROWS + 1, floor, top_rank)
         omitted = (nextafter(one, inf) for one in newest["rank"][RECENT_ROWS:].to_pylist())
-        file = pa.BufferOutputStream()
-        pq.write_table(newest[:RECENT_ROWS], file, compression="zstd", use_dictionary=False)
-        text = b64encode(file.getvalue().to_pybytes()).decode()
-        return RecentRows(parquet=text, floor=min(max([self.floor, *omitted]), top_rank))
+        return RecentRows(
+            parquet=_encode(newest[:RECENT_ROWS]), floor=min(max([self.floor, *omitted]), top_rank)
+        )
+
+    def keep(self, keys: AbstractSet[int]) -> "RecentRows":
+        """Return only the rows with these keys."""
+        rows = self.to_table()
+        rows = rows.filter(pc.is_in(rows["key"], pa.array(keys, pa.uint64())))
+        return RecentRows(parquet=_encode(rows), floor=self.floor)
+
+
+def _encode(rows: pa.Table) -> str:
+    file = pa.BufferOutputStream()
+    pq.write_table(rows, file, compression="zstd", use_dictionary=False)
+    return b64encode(file.getvalue().to_pybytes()).decode()

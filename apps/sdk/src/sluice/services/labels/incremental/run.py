@@ -34,7 +34,9 @@ from sluice.services.labels.file_submission import (
 )
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.file_reader import read_files
+from sluice.services.labels.incremental.old_rows import mark_old_rows
 from sluice.services.labels.incremental.progress import (
+    NO_RANK,
     POSITIONS,
     ImportDocument,
     Progress,
@@ -42,7 +44,7 @@ from sluice.services.labels.incremental.progress import (
 )
 from sluice.services.labels.incremental.query_reader import read_query
 from sluice.services.labels.incremental.recent_rows import RecentRows
-from sluice.services.labels.incremental.sender import ImportReport, send_labels
+from sluice.services.labels.incremental.sender import ImportReport, SendOptions, send_labels
 from sluice.services.labels.incremental.staging import stage_rows
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.messages.notices import warn
@@ -144,26 +146,34 @@ def _run(
                 hint="number the rows from 0 (nothing was submitted)",
                 code="OneBasedRowIndex",
             )
+        staged.add_recent(recent.to_table())
+        mark_old_rows(staged, changes, before.parts, recent.floor)
         progress = Progress(
             columns=columns.names,
             watermark_kind=columns.watermark_kind,
             parts=changes.parts,
             may_repeat=changes.may_repeat or before.may_repeat,
+            has_rejected=before.has_rejected,
+            skipped=before.skipped,
         )
-        staged.add_recent(recent.to_table())
+        staged.add_starts(progress.list_starts())
         top_rank = find_top_rank(changes.parts)
+        floor = min(recent.floor, top_rank) if progress.may_repeat else NO_RANK
+        updated = recent.add_staged(staged, floor, top_rank)
+        accepted = set(updated.to_table()["key"].to_pylist())
+        if (unchanged := recent.drop_changed(staged, floor)) != recent:
+            recent_store.save(unchanged)
         correct = request.correct or bool(request.watermark)
         report = send_labels(
             ledger,
             staged,
             progress,
             store,
-            floor=min(recent.floor, top_rank),
-            correct=correct,
-            deployment=request.deployment,
+            SendOptions(floor=floor, correct=correct, deployment=request.deployment),
             before_save=before_save,
+            forget=accepted.discard,
         )
-        if (updated := recent.add_staged(staged, top_rank)) != recent:
+        if (updated := updated.keep(accepted)) != unchanged:
             recent_store.save(updated)
         store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
@@ -176,7 +186,14 @@ def _warn_about(report: ImportReport, deployment: str) -> None:
     if counts["empty"]:
         warn(f"skipped {format_count(counts['empty'], 'row')} without a request_id or a label")
     if counts["behind"]:
-        warn(f"imported {format_count(counts['behind'], 'row')} that arrived behind the watermark")
+        verb = "found" if counts["skipped"] else "imported"
+        warn(f"{verb} {format_count(counts['behind'], 'row')} that arrived behind the watermark")
+    if counts["skipped"]:
+        warn(
+            f"skipped {format_count(counts['skipped'], 'old row')} without a stored prediction in a"
+            " changed file or range; such a row may have expired or may be new"
+            + Text("; to submit every row again, run once with {--full}")
+        )
     if counts["kept"]:
         warn(
             f"kept {format_count(counts['kept'], 'label')} for which an old row of the source has"

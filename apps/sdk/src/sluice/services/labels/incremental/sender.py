@@ -1,12 +1,12 @@
 """Submits the newest version of each staged label, and saves the progress."""
 
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from sluice_ledger.batch import MAX_REPORTED, BatchResult
 from sluice_ledger.errors import LedgerError
@@ -16,7 +16,7 @@ from sluice_ledger.records import Label
 from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
-from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, ImportDocument, Progress
+from sluice.services.labels.incremental.progress import POSITIONS, ImportDocument, OldRows, Progress
 from sluice.services.labels.incremental.staging import SUBMITTED, StagedRows
 from sluice.services.labels.outcome_files import parse_label
 from sluice.services.labels.table_file import TableRow
@@ -24,6 +24,25 @@ from sluice.services.labels.table_file import TableRow
 _FATES: Final = ("new", "known", "corrected", "contradicting", "erased", "unsampled")
 _PARTS_PER_BATCH: Final = 500
 """The progress of a table with many files is large, so it is saved less often."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SendOptions:
+    """How the staged rows are submitted."""
+
+    floor: float
+    """A row with a lower rank cannot be recognized, so it replaces no label. It also needs a stored
+    prediction, unless its part has new rows of that age."""
+    correct: bool
+    deployment: str
+
+
+class _Due(NamedTuple):
+    position: int
+    rank: float
+    part: int
+    key: int
+    label: Label
 
 
 @dataclass(slots=True, kw_only=True)
@@ -43,7 +62,7 @@ class ImportReport:
         fates = {name: getattr(result, name) for name in _FATES}
         self.counts.update(fates, unanswered=result.unanswered)
         reasons = [f"{labels[one.index].request_id}: {one.reason}" for one in result.refused]
-        self.reject(len(labels) - sum(fates.values()), *reasons)
+        self.reject(_count_refused(labels, result), *reasons)
         self.contradictions += format_contradictions(result.contradictions, ())
         self.unpredicted += result.unpredicted
         del self.contradictions[MAX_SHOWN:], self.unpredicted[MAX_REPORTED:]
@@ -51,14 +70,20 @@ class ImportReport:
         self.first_id = self.first_id or labels[0].request_id
         self.retention_days = result.retention_days or self.retention_days
 
-    def add_repeated(self, labels: Sequence[Label], result: BatchResult) -> None:
+    def add_old(self, labels: Sequence[Label], result: BatchResult, old_rows: OldRows) -> None:
         """Add the outcome for labels that may since have expired or been corrected."""
-        self.counts.update(
-            new=result.new, known=result.known, erased=result.erased, kept=result.contradicting
+        self.counts.update(kept=result.contradicting, unanswered=result.unanswered)
+        self.counts.update(new=result.new, known=result.known, erased=result.erased)
+        invalid = [one for one in result.refused if one.code != "UnknownRequestId"]
+        refused = _count_refused(labels, result)
+        self.reject(
+            refused if old_rows is OldRows.SOME_NEW else len(invalid),
+            *(f"{labels[one.index].request_id}: {one.reason}" for one in invalid),
         )
-        for one in result.refused:
-            if one.code != "UnknownRequestId":
-                self.reject(1, f"{labels[one.index].request_id}: {one.reason}")
+        if old_rows is OldRows.MAYBE_NEW:
+            self.counts["skipped"] += refused - len(invalid)
+        self.first_id = self.first_id or labels[0].request_id
+        self.retention_days = result.retention_days or self.retention_days
 
     def reject(self, count: int, *reasons: str) -> None:
         """Count invalid labels."""
@@ -71,63 +96,91 @@ def send_labels(
     staged: StagedRows,
     progress: Progress,
     store: ImportDocument[Progress],
+    options: SendOptions,
     *,
-    floor: float,
-    correct: bool,
-    deployment: str,
     before_save: Callable[[ImportReport], None],
+    forget: Callable[[int], None],
 ) -> ImportReport:
     """Submit what the ledger lacks. After a crash, it ignores the batch that is sent again.
 
     Later runs skip the rows before a saved position, so `before_save` must record their problems.
-    The caller saves the last position. A repeated row below the rank `floor` cannot be recognized,
-    so it can only add a missing label to a stored prediction.
+    The caller saves the last position.
+    `forget` receives the key of each label that may have been rejected.
 
     Raises:
         LedgerError: The ledger is unavailable, or another run has started.
     """
     report, sent = ImportReport(), [one.sent for one in progress.parts]
-    floor = floor if progress.may_repeat else NO_RANK
+    report.counts["skipped"] = progress.skipped
 
     if (start := min(sent, default=POSITIONS)) < POSITIONS:
         ends = {SUBMITTED: POSITIONS, **dict(enumerate(sent))}
-        due = _select_due(staged.iterate(start), ends, report, deployment, correct=correct)
+        due = _select_due(staged.iterate(start), ends, report, options, forget)
         batches = 0
         while batch := list(islice(due, BATCH)):
             if batches % (len(sent) // _PARTS_PER_BATCH + 1) == 0:
                 before_save(report)
-                store.save(progress.advance(batch[0][0]))
-            if labels := [one for _, rank, one in batch if rank >= floor]:
-                report.add(labels, ledger.take_labels(labels))
-            if labels := [replace(one, correction=False) for _, rank, one in batch if rank < floor]:
-                report.add_repeated(labels, ledger.take_labels(labels, answered_only=True))
+                saved = progress.advance(batch[0].position)
+                saved.has_rejected |= report.counts["rejected"] > 0
+                saved.skipped = report.counts["skipped"]
+                store.save(saved)
+            for old_rows, group in _group_by_age(batch, progress, options.floor).items():
+                _submit(ledger, group, old_rows, report, forget)
             batches += 1
     before_save(report)
     return report
+
+
+def _group_by_age(
+    batch: list[_Due], progress: Progress, floor: float
+) -> Mapping[OldRows | None, list[_Due]]:
+    """Group the labels by what is known about their old rows. Newer labels have the key None."""
+    groups = defaultdict[OldRows | None, list[_Due]](list)
+    for one in batch:
+        groups[progress.parts[one.part].old_rows if one.rank < floor else None].append(one)
+    return groups
+
+
+def _submit(
+    ledger: Ledger,
+    due: list[_Due],
+    old_rows: OldRows | None,
+    report: ImportReport,
+    forget: Callable[[int], None],
+) -> None:
+    if old_rows is None:
+        labels = [one.label for one in due]
+        report.add(labels, result := ledger.take_labels(labels))
+    else:
+        labels = [replace(one.label, correction=False) for one in due]
+        result = ledger.take_labels(labels, answered_only=old_rows is not OldRows.SOME_NEW)
+        report.add_old(labels, result, old_rows)
+    is_listed = len(result.refused) == _count_refused(labels, result)
+    for at in [one.index for one in result.refused] if is_listed else range(len(due)):
+        forget(due[at].key)
+
+
+def _count_refused(labels: Sequence[Label], result: BatchResult) -> int:
+    return len(labels) - sum(int(getattr(result, name)) for name in _FATES)
 
 
 def _select_due(
     rows: Iterator[tuple[Any, ...]],
     sent: Mapping[int, int],
     report: ImportReport,
-    deployment: str,
-    *,
-    correct: bool,
-) -> Iterator[tuple[int, float, Label]]:
-    now = time.time()
+    options: SendOptions,
+    forget: Callable[[int], None],
+) -> Iterator[_Due]:
+    now, deployment, correct = time.time(), options.deployment, options.correct
     for (position, request, row, own), versions in groupby(rows, itemgetter(0, 1, 2, 3)):
-        rank, remainder, part, label, subject = next(versions)[4:]
-        is_due, rival, count = position >= sent[part], "", 1
-        for *_, other_rank, other_remainder, other_part, other, _ in versions:  # noqa: B031
-            count += 1
-            if (other_rank, other_remainder) == (rank, remainder) or not request:
-                is_due, label = is_due or position >= sent[other_part], label or other
-                rival = other if other and not labels_agree(label, other, ()) else rival
-        if not is_due:
+        rank, part, label, subject, key, rival, count = _pick_newest(versions, sent)
+        if position < sent[part]:
             continue
         if not (request and label):
             report.counts["empty"] += count
-        elif rival:
+            continue
+        found = None
+        if rival:
             report.reject(
                 1, f"{request}: it has the labels {label!r} and {rival!r}, and neither is newer"
             )
@@ -139,30 +192,43 @@ def _select_due(
                 "subject": subject,
                 "deployment": own,
             }
-            yield from (
-                (position, rank, one) for one in _parse(cells, report, deployment, correct=correct)
-            )
+            found = _parse(cells, report, deployment, correct=correct)
         else:
-            yield (
-                position,
-                rank,
-                Label(
-                    request_id=request,
-                    row=0,
-                    label=label,
-                    at=now,
-                    correction=correct,
-                    deployment=deployment,
-                ),
+            found = Label(
+                request_id=request,
+                row=0,
+                label=label,
+                at=now,
+                correction=correct,
+                deployment=deployment,
             )
+        if found:
+            yield _Due(position, rank, part, key, found)
+        else:
+            forget(key)
+
+
+def _pick_newest(
+    versions: Iterator[tuple[Any, ...]], sent: Mapping[int, int]
+) -> tuple[float, int, str, str, int, str, int]:
+    """Return the rank, part, label, subject and key, a label that ties, and the number of rows."""
+    _, request, _, _, rank, remainder, part, label, subject, key = next(versions)
+    rival, count = "", 1
+    for *_, other_rank, other_remainder, other_part, other, _, _ in versions:
+        count += 1
+        if (other_rank, other_remainder) == (rank, remainder) or not request:
+            part, label = min(part, other_part, key=sent.__getitem__), label or other
+            rival = other if other and not labels_agree(label, other, ()) else rival
+    return rank, part, label, subject, key, rival, count
 
 
 def _parse(
     cells: dict[str, str], report: ImportReport, deployment: str, *, correct: bool
-) -> Iterator[Label]:
+) -> Label | None:
     try:
-        yield parse_label(
+        return parse_label(
             TableRow(location=cells["request_id"], cells=cells), deployment, correct=correct
         )
     except LedgerError as error:
         report.reject(1, error.problem)
+        return None

@@ -1,10 +1,10 @@
 """Holds the rows of a run on disk, so that the source is released before the first submission."""
 # ruff: noqa: S608 - only numbers are interpolated
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import pyarrow as pa
 from sluice_features.errors import FeatureError
@@ -24,6 +24,8 @@ _REMAINDER: Final = (
 """What a long integer has lost by being rounded to its rank."""
 _HASH: Final = f'XOR(HASH(request_id, "row", label, subject, deployment, rank), HASH({_REMAINDER}))'
 """The hash of 0 is 0, so only a long integer affects a checksum with its remainder."""
+_POSITION: Final = f"HASH(request_id) % {POSITIONS}"
+_IS_RECENT: Final = f"{_HASH} IN (SELECT hash FROM recent)"
 _SURE_ROWS: Final = 100
 """This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
 
@@ -38,6 +40,22 @@ class Changes:
     """The rows that have appeared with a watermark from before the last run's."""
     may_repeat: bool = True
     """Whether the parts to send replace earlier ones."""
+    replacements: Sequence[tuple[Sequence[int], Sequence[Part]]] = ()
+    """The indexes of each group of parts, and the earlier parts that it replaces."""
+
+
+class Tally(NamedTuple):
+    """The rows of a part that an earlier run may have read."""
+
+    rows: int = 0
+    """All rows of the part."""
+    checksum: int = 0
+    """The checksum of the rows up to the last run's highest watermark."""
+    old_rows: int = 0
+    """Of those, the rows that are remembered or too old to be recognized."""
+    old_checksum: int = 0
+    rank: float = NO_RANK
+    """The highest rank below the floor."""
 
 
 class StagedRows:
@@ -90,31 +108,72 @@ class StagedRows:
         return not first and (second or 0) >= _SURE_ROWS
 
     def add_recent(self, rows: pa.Table) -> None:
-        """Store the rows of `RecentRows`, which `find_newest` and `iterate` require."""
+        """Store the rows of `RecentRows`, which the methods below require."""
         self._session.add_table("recent", rows)
 
-    def find_newest(self, count: int, top_rank: float) -> pa.Table:
-        """Return the newest of the staged rows and of the recent ones for other labels."""
-        replaced = f"SELECT {_KEY} FROM staged WHERE {_KEY} IN (SELECT key FROM recent)"
+    def add_starts(self, starts: Sequence[int]) -> None:
+        """Store the position from which `find_unchanged` and `find_newest` take each part."""
+        table = pa.table({"number": range(len(starts)), "start": starts})
+        self._session.add_table("starts", table)
+
+    def tally(self, floor: float, last_rank: float) -> Mapping[int, Tally]:
+        """Return a tally for each part that has rows up to the last run's highest rank."""
+        is_behind = f"rank <= {_quote(last_rank)}"
+        found = self._select(
+            f"SELECT {self._part}, COUNT(*), SUM(IF({is_behind}, hash, 0)),"
+            " COUNT(*) FILTER (is_old), SUM(IF(is_old, hash, 0)),"
+            f" MAX(IF(rank < {_quote(floor)}, rank, {_quote(NO_RANK)}))"
+            f" FROM (SELECT part, rank, {_HASH} AS hash,"
+            f" {is_behind} AND (rank < {_quote(floor)} OR {_IS_RECENT}) AS is_old FROM staged)"
+            f" GROUP BY 1 HAVING BOOL_OR({is_behind})"
+        )
+        return {
+            number: Tally(rows, int(total), old_rows, int(old_total), rank)
+            for number, rows, total, old_rows, old_total, rank in found
+        }
+
+    def find_unchanged(self, floor: float) -> pa.Table:
+        """Return the recent rows of the labels that this run cannot replace."""
         return self._session.read(
-            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged UNION ALL"
-            f" SELECT * FROM recent WHERE rank <= {_quote(top_rank)}"
-            f" AND key NOT IN ({replaced}) ORDER BY rank DESC, hash LIMIT {count}"
+            f"{self._query_unchanged(floor)} ORDER BY rank DESC, hash"
         ).read_all()
+
+    def find_newest(self, count: int, floor: float, top_rank: float) -> pa.Table:
+        """Return the newest of the rows that the ledger has if it accepts all staged ones.
+
+        A deleted row may be loaded again. Its rank is limited to `top_rank`, so that a watermark in
+        the future does not occupy the list forever.
+        """
+        listed = f"SELECT {_HASH} FROM staged WHERE {_IS_RECENT}"
+        return self._session.read(
+            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged"
+            f" JOIN starts ON number = {self._part} WHERE {_POSITION} >= start OR {_IS_RECENT}"
+            f" UNION ALL SELECT key, hash, LEAST(rank, {_quote(top_rank)})"
+            f" FROM ({self._query_unchanged(floor)}) WHERE hash NOT IN ({listed})"
+            f" ORDER BY rank DESC, hash LIMIT {count}"
+        ).read_all()
+
+    def _query_unchanged(self, floor: float) -> str:
+        changed = (
+            f"SELECT {_KEY} FROM staged JOIN starts ON number = {self._part}"
+            f" WHERE {_POSITION} >= start AND rank >= {_quote(floor)}"
+            f" AND {_KEY} IN (SELECT key FROM recent) AND NOT {_IS_RECENT}"
+        )
+        return f"SELECT * FROM recent WHERE key NOT IN ({changed})"
 
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
         """Yield the rows from a position.
 
-        Each has its position, ID, row, deployment, rank, remainder, part, label and subject. The
-        part of a recent row is `SUBMITTED`.
+        Each has its position, ID, row, deployment, rank, remainder, part, label, subject and key.
+        The part of a recent row is `SUBMITTED`.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
         """
-        part = f"IF({_HASH} IN (SELECT hash FROM recent), {SUBMITTED}, {self._part})"
+        part = f"IF({_IS_RECENT}, {SUBMITTED}, {self._part})"
         return self._select(
-            f'SELECT HASH(request_id) % {POSITIONS} AS place, request_id, "row", deployment, rank,'
-            f" {_REMAINDER}, {part}, label, subject FROM staged WHERE place >= {start}"
+            f'SELECT {_POSITION} AS place, request_id, "row", deployment, rank, {_REMAINDER},'
+            f" {part}, label, subject, {_KEY} FROM staged WHERE place >= {start}"
             " ORDER BY 1, 2, 3, 4, 5 DESC, 6 DESC"
         )
 
