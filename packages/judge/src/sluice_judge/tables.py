@@ -78,9 +78,14 @@ class PairTable:
         return rows._sum(requests)  # noqa: SLF001 - own class
 
     @cached_property
+    def all_gaps(self) -> BoolArray | None:
+        """The rows on days without any label, or None if there are none."""
+        return find_gaps(self.labels, self.times)
+
+    @cached_property
     def gaps(self) -> BoolArray | None:
-        """The rows on days without any label, unless there are none or they are unusual."""
-        found, outputs = find_gaps(self.labels, self.times), (self.predictions, self.confidences)
+        """The rows that are left out: `all_gaps`, unless they are unusual."""
+        found, outputs = self.all_gaps, (self.predictions, self.confidences)
         is_left_out = found is not None and is_ordinary(found, outputs, self.segments.values())
         return found if is_left_out else None
 

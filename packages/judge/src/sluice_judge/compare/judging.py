@@ -15,7 +15,7 @@ from sluice_judge.compare.result import Comparison, build_comparison
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
 from sluice_judge.outcome import GateOutcome, get_proven_concern
-from sluice_judge.pairs.label_gaps import differs_more, find_gaps
+from sluice_judge.pairs.label_gaps import differs_more
 from sluice_judge.pairs.rows import is_present
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.segment_evidence import ColumnEvidence
@@ -63,7 +63,7 @@ def compare_table(
 
 def _check_gaps(found: Comparison, table: PairTable) -> Comparison:
     """Withhold Safe if the labels say little about days without any, such as the latest ones."""
-    gaps = find_gaps(table.labels, table.times) if found.verdict == Verdict.SAFE else None
+    gaps = table.all_gaps if found.verdict == Verdict.SAFE else None
     if gaps is None or not differs_more(gaps, (table.predictions, table.confidences), _GAP_FACTOR):
         return found
     return found.withhold_safety(

@@ -48,7 +48,7 @@ def differs_more(in_gap: BoolArray, outputs: Iterable[Values], factor: float) ->
 
 
 def is_ordinary(in_gap: BoolArray, outputs: Iterable[Values], segments: Iterable[Values]) -> bool:
-    """Return whether the other rows can stand in for a gap."""
+    """Return whether the rows of a gap resemble the others, so that they can be left out."""
     unseen = (~np.isin(one[in_gap], np.unique(one[~in_gap])) for one in segments)
     is_covered = all(one.sum() <= _MOST_UNSEEN * len(in_gap) for one in unseen)
     return is_covered and not differs_more(in_gap, outputs, _MOST_DISAGREEMENT)
