@@ -20,4 +20,6 @@ Days of a table that have almost no labels do not count towards its minimum.
 The time limit of a canary's loss also applies at a step that waits for a user."""
 LEFT_OUT_RULES = 6
 """A table is not Safe if it exceeds the margin together with the labels that are left out."""
-CURRENT_RULES = LEFT_OUT_RULES
+PROOF_RULES = 7
+"""Doubtful evidence withholds Safe on every path, and proven harm takes a model's traffic away."""
+CURRENT_RULES = PROOF_RULES
