@@ -149,7 +149,7 @@ def _save_models(rows: pd.DataFrame) -> list[str]:
         loader_module="parcels",
         code_paths=["parcels.py"],
         signature=mlflow.models.infer_signature(numbers),
-        pip_requirements=["pandas"],
+        pip_requirements=[f"pandas=={pd.__version__}"],
     )
     return ["svm.joblib", "calibrated.pkl", "xgboost.ubj", "lightgbm.txt", "pyfunc"]
 

@@ -51,7 +51,9 @@ def save(folder, model, trained, sample):
 
 def run_import(folder, **options):
     data = Source(path=str(folder / "sample.csv"))
-    request = ImportRequest(model=str(folder / "model.pkl"), data=data, **options)
+    request = ImportRequest(
+        model=str(folder / "model.pkl"), data=data, allow_unverified=True, **options
+    )
     return import_model(request, folder / "package")
 
 

@@ -13,6 +13,7 @@ from sklearn.model_selection import FixedThresholdClassifier
 from sklearn.multiclass import OneVsRestClassifier
 from sklearn.pipeline import Pipeline, make_pipeline
 from sklearn.svm import SVC
+from support.models.foreign_models import PINNED
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN, Import
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
@@ -108,7 +109,7 @@ def test_the_default_parameters_of_a_signature_apply(tmp_path):
     rows = xgboost.DMatrix(TRAIN[INPUTS], TRAIN["amount"])
     booster = xgboost.train({"nthread": 1}, rows, 8)
     signature = mlflow.models.infer_signature(TRAIN[INPUTS], params={"iteration_range": [0, 2]})
-    mlflow.xgboost.save_model(booster, tmp_path / "model", signature=signature, pip_requirements=[])
+    mlflow.xgboost.save_model(booster, tmp_path / "model", signature=signature, **PINNED)
 
     found = Import(tmp_path, tmp_path / "model").predict()
 
@@ -124,7 +125,7 @@ def save_scorer(folder, describe):
 
     signature = mlflow.models.infer_signature(TRAIN[INPUTS])
     mlflow.pyfunc.save_model(
-        folder / "scorer", python_model=Scorer(), signature=signature, pip_requirements=[]
+        folder / "scorer", python_model=Scorer(), signature=signature, **PINNED
     )
     return folder / "scorer"
 

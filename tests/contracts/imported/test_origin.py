@@ -1,4 +1,4 @@
-"""An import is verified against its origin, or reports that it is unverified."""
+"""An import is verified against its origin, and needs a waiver if it may differ from it."""
 
 import importlib
 import pickle
@@ -135,7 +135,7 @@ def test_the_advice_for_a_missing_module_works(tmp_path, monkeypatch, options):
 
     with pytest.raises(sluice.InvalidInputError, match=r"module pricing.*`code"):
         Import(tmp_path, tmp_path / "model.pkl", **options)
-    made = Import(tmp_path, tmp_path / "model.pkl", code=code, **options)
+    made = Import(tmp_path, tmp_path / "model.pkl", code=code, allow_unverified=True, **options)
 
     assert np.allclose(made.predict()["prediction"], LIVE["usage"] * 2)
 
@@ -197,24 +197,24 @@ def test_the_advice_for_a_class_from_a_notebook_works(tmp_path, options):
     with pytest.raises(sluice.InvalidInputError, match=r"Pricer.*notebook.*cloudpickle"):
         Import(tmp_path, tmp_path / "model.pkl", **options)
     run_notebook("cloudpickle.dump(joblib.load('model.pkl'), open('whole.pkl', 'wb'))")
-    made = Import(tmp_path, tmp_path / "whole.pkl", **options)
+    made = Import(tmp_path, tmp_path / "whole.pkl", allow_unverified=True, **options)
 
     assert np.allclose(made.predict()["prediction"], LIVE["usage"] * 2)
 
 
 def test_an_interpreter_with_other_versions_than_the_model_verifies_nothing(tmp_path):
-    made = Import(tmp_path, save_as_older(fit(), tmp_path), python=sys.executable)
-
-    assert made.result.verification == "unverified"
+    with pytest.raises(sluice.InvalidInputError, match=r"not imported.*1\.4\.2"):
+        Import(tmp_path, save_as_older(fit(), tmp_path), python=sys.executable)
 
 
 @pytest.mark.parametrize("options", [{}, {"protocol": 2}, {"compress": 3}, {"compress": "xz"}])
-def test_other_versions_are_unverified_in_the_result_and_the_card(tmp_path, options):
-    made = Import(tmp_path, save_as_older(fit(), tmp_path, **options))
+def test_a_waiver_is_recorded_in_the_result_the_package_and_the_card(tmp_path, options):
+    made = Import(tmp_path, save_as_older(fit(), tmp_path, **options), allow_unverified=True)
 
     assert made.result.verification == "unverified"
     for text in (made.warnings, made.model.card.lower()):
-        assert "unverified: the model was saved with scikit-learn 1.4.2 " in text
+        assert "unverified, with a waiver: the model was saved with scikit-learn 1.4.2 " in text
+    assert "scikit-learn 1.4.2 " in made.model.lineage["import"]["waiver"]
 
 
 @pytest.mark.parametrize(
@@ -224,9 +224,10 @@ def test_other_versions_are_unverified_in_the_result_and_the_card(tmp_path, opti
 def test_the_version_of_scikit_learn_does_not_cover_custom_code(tmp_path, step, status):
     (tmp_path / "model.pkl").write_bytes(cloudpickle.dumps(fit(step)))
 
-    made = Import(tmp_path, tmp_path / "model.pkl")
+    made = Import(tmp_path, tmp_path / "model.pkl", allow_unverified=True)
 
     assert made.result.verification == status
+    assert ("waiver" in made.model.lineage["import"]) == (status == "unverified")
     assert ("unverified" in made.warnings) == (status == "unverified")
 
 
@@ -255,30 +256,29 @@ def add_predictions(model):
         rounded=scores[:, 1].round(3),
         confidence=np.where(SAMPLE["id"] % 2, scores.max(axis=1), np.nan),
         shifted=(scores[:, 1] + 0.002 * (SAMPLE["id"] == 6)).round(3),
+        few=np.where(SAMPLE["id"] < 20, scores[:, 1], np.nan),
         empty=np.nan,
     )
 
 
-@pytest.mark.parametrize(
-    ("expected", "status"),
-    [(["label", "rounded"], "verified"), ("confidence", "verified"), ("flag", "unverified")],
-)
-def test_original_predictions_verify_an_import_if_they_include_probabilities(
-    tmp_path, expected, status
-):
+@pytest.mark.parametrize("expected", [["label", "rounded"], "confidence"])
+def test_original_predictions_verify_an_import_if_they_include_probabilities(tmp_path, expected):
     add_predictions(model := fit()).to_csv(tmp_path / "sample.csv", index=False)
 
     made = Import(
         tmp_path, save_as_older(model, tmp_path), tmp_path / "sample.csv", expected=expected
     )
 
-    assert made.result.verification == status
+    assert made.result.verification == "verified"
 
 
 @pytest.mark.parametrize(
     ("options", "message"),
     [
         ({"expected": "shifted"}, r"on 1 of 500 rows, first in row 7.*1\.4\.2"),
+        ({"expected": "flag"}, "probabilities can still differ"),
+        ({"expected": "few"}, "too short"),
+        ({"expected": ["label", "few"]}, "probabilities can still differ"),
         ({"expected": "left"}, "differ from the column 'left'"),
         ({"expected": "empty"}, "has no values"),
         ({"expected": "lable"}, "did you mean 'label'"),
@@ -317,10 +317,8 @@ def test_other_versions_on_pythonpath_leave_an_import_unverified(tmp_path, monke
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "extra"))
     (tmp_path / "model.pkl").write_bytes(b"cpricing\nPricer\n)R.")
 
-    made = Import(tmp_path, tmp_path / "model.pkl", python=tmp_path / "origin")
-
-    assert made.result.verification == "unverified"
-    assert "PYTHONPATH, which has pricing 2.0" in made.warnings
+    with pytest.raises(sluice.InvalidInputError, match=r"PYTHONPATH, which has pricing 2\.0"):
+        Import(tmp_path, tmp_path / "model.pkl", python=tmp_path / "origin")
 
 
 def test_a_missing_library_is_not_mistaken_for_own_code(tmp_path):

@@ -18,7 +18,7 @@ def test_the_summary_names_copied_code_and_unknown_training_rows(tmp_path):
     (tmp_path / "pricing.py").write_text(PRICING)
     (tmp_path / "model.pkl").write_bytes(b"cpricing\nPricer\n)R.")
     SAMPLE.to_csv(tmp_path / "sample.csv", index=False)
-    words = ("package", "--from", "model.pkl", "--data", "sample.csv")
+    words = ("package", "--from", "model.pkl", "--data", "sample.csv", "--allow-unverified")
 
     done = sluice(tmp_path, *words, SLUICE_SERVING_PYTHON="absent")
 

@@ -50,6 +50,7 @@ def build(folder, values, steps, form, *, personal=()):
         data=Source(path=str(sample)),
         features=("x",),
         personal=personal,
+        is_saved_here=True,
     )
     return import_model(request, folder / "package"), model.predict(rows)
 

@@ -29,7 +29,7 @@ import skl2onnx
 NUMBERS = ["age", "net income"]
 INPUTS = [*NUMBERS, "city", "member"]
 IN_ORDER = ("--features", "age,net income")
-PINNED = {"pip_requirements": ["numpy"]}
+PINNED = {"pip_requirements": ["numpy", f"pandas=={pd.__version__}"]}
 
 
 def make_rows(count: int, seed: int) -> pd.DataFrame:

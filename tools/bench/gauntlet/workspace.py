@@ -157,7 +157,8 @@ class Workspace:
         if candidate.is_imported:
             (self._clear(name) / "model.pkl").write_bytes(self._fit_model(candidate, rows))
             sample = ("--data", self.folder / data.name / "rows.csv", "--target", data.target)
-            self._register(name, "package", "--from", "model.pkl", *sample, "--register", name)
+            model = ("--from", "model.pkl", "--allow-unverified")  # this environment has saved it
+            self._register(name, "package", *model, *sample, "--register", name)
         else:
             self.draft(name, data, rows)
             try:

@@ -93,6 +93,7 @@ def compare(notebook: Notebook, folder: Path, form: str, expected: Any) -> tuple
         features=tuple(notebook.columns.split()),
         personal=notebook.personal,
         fills=notebook.fills,
+        is_saved_here=True,
     )
     try:
         made = import_model(request, folder / form)

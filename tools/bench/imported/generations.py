@@ -1,8 +1,8 @@
 """Import models that four generations of libraries saved, and compare them with their origin.
 
-Each model is first imported with the defaults. If Sluice refuses it or reports it as unverified,
-and advises `--python`, it is imported again with that option. One MLServer per generation serves
-all packages, and its responses for 800 new rows are compared with the original predictions.
+Each model is first imported with `--allow-unverified`, to measure what the refusal prevents. If
+Sluice advises `--python`, it is imported again with that option only. One MLServer per generation
+serves all packages, and its responses for 800 new rows are compared with the original predictions.
 
 Usage: `python tools/bench/imported/generations.py [--generation NAME] [--model FILE] [--quick]`;
 writes build/bench/imported-generations.json. The first run installs each generation with uv.
@@ -129,7 +129,13 @@ def try_import(
 ) -> dict[str, Any]:
     """Import and serve a model. Return the result, and what Sluice has reported."""
     sample = Source(path=str(model.parents[1] / "sample.csv"))
-    request = ImportRequest(model=str(model), data=sample, target=origin["target"], python=python)
+    request = ImportRequest(
+        model=str(model),
+        data=sample,
+        target=origin["target"],
+        python=python,
+        allow_unverified=not python,
+    )
     with TemporaryDirectory() as scratch:
         try:
             made = import_model(request, Path(scratch, "package"))
@@ -139,7 +145,7 @@ def try_import(
         return {
             "result": compare(http, server, made.package, origin),
             "message": message,
-            "warned": message in made.warnings,
+            "waived": made.verification.is_suspect,
             "engine": "own" if needs_environment(made.package) else made.compilation.engine,
         }
 
@@ -163,7 +169,7 @@ def measure(python: Path, folder: Path, names: list[str]) -> Iterator[dict[str, 
 
 
 def main() -> None:
-    """Print the matrix. Fail if too few models are equal, or if one differs without a warning."""
+    """Print the matrix. Fail if too few models are equal, or if one differs without a waiver."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--generation", action="append", choices=GENERATIONS)
     parser.add_argument("--model", action="append", default=[], help="such as standard.pkl")
@@ -182,8 +188,8 @@ def main() -> None:
     steps = ("defaults", "advised")
     counts = {key: Counter(one[key]["result"].split(":")[0] for one in cells) for key in steps}
     tried = (one[key] for one in cells for key in steps)
-    silent = sum(one["result"].startswith("different") and not one["warned"] for one in tried)
-    print(json.dumps(counts), f"different without a warning: {silent}")
+    silent = sum(one["result"].startswith("different") and not one["waived"] for one in tried)
+    print(json.dumps(counts), f"different without a waiver: {silent}")
     report = ROOT / "build" / "bench" / "imported-generations.json"
     report.parent.mkdir(parents=True, exist_ok=True)
     report.write_text(json.dumps({**counts, "silent": silent, "cells": cells}, indent=1))

@@ -113,7 +113,8 @@ class ModelImport:
         unused: The columns of the sample that are neither an input nor the target.
         champion: The comparison with the champion. Empty without a champion or a target.
         verification: `verified` if the predictions were compared with the model's origin,
-            `same-versions` if the installed libraries saved it, and otherwise `unverified`.
+            `same-versions` if the installed libraries saved it, and otherwise `unverified`: the
+            versions are unknown, or `allow_unverified` has waived the comparison.
     """
 
     folder: Path

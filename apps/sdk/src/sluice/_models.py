@@ -35,6 +35,7 @@ _ARGUMENTS: Final = {
     **{f"--{name}": name for name in ("personal", "fill", "registry", "to", "alias", "workspace")},
     **{f"--{name}": name for name in ("objective", "code", "python", "expected")},
     "--from": "model",
+    "--allow-unverified": "allow_unverified",
     "--training-data": "training_data",
     "--trained-until": "trained_until",
     "--answer": "output",
@@ -99,6 +100,7 @@ class Models(ClientBase):
         code: PathLike | Sequence[PathLike] = (),
         python: PathLike | None = None,
         expected: Sequence[str] = (),
+        allow_unverified: bool = False,
         training_data: Any = None,
         trained_until: str | date | None = None,
         time: str = "",
@@ -139,6 +141,8 @@ class Models(ClientBase):
             python: The interpreter or virtual environment that saved the model. The package is
                 verified against it, and runs in it if it predicts differently in Sluice's.
             expected: The sample's columns with the model's original predictions or probabilities.
+            allow_unverified: Whether to import a model that may predict differently than where it
+                was saved, without `python` or `expected`. The package records this waiver.
             training_data: All rows that the model has learned from, in any form that `data` can
                 have. The package stores their hashes, and backtests leave them out.
             trained_until: The last day or time of the training rows, by default in UTC. Backtests
@@ -165,7 +169,8 @@ class Models(ClientBase):
             progress: Whether to print each step to standard error.
 
         Raises:
-            InvalidInputError: The model cannot be loaded, or the sample does not fit it.
+            InvalidInputError: The model cannot be loaded, the sample does not fit it, or it was
+                saved with other library versions and is not verified.
         """
         from sluice_components.model_inputs import class_text
 
@@ -205,6 +210,7 @@ class Models(ClientBase):
                 code=tuple(map(str, [code] if isinstance(code, str | os.PathLike) else code)),
                 python=to_path(python),
                 expected=to_names(expected),
+                allow_unverified=allow_unverified,
                 is_saved_here=is_object,
                 training_source=None
                 if training_data is None

@@ -37,6 +37,7 @@ def build_lineage(
             "digest": digest_of_files(digests),
             "class": f"{kind.__module__.partition('.')[0]}.{kind.__name__}",
             "verification": verification.status,
+            **({"waiver": str(verification.reason)} if verification.is_suspect else {}),
             "table": sample.format.model_dump(mode="json", include=set(TableFormat.model_fields)),
         },
         "data": {"raw": sample.digest, "source_rows": sample.rows},

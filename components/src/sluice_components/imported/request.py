@@ -51,6 +51,8 @@ class ImportRequest:
     """The interpreter or virtual environment that saved the model."""
     expected: tuple[str, ...] = ()
     """The sample's columns with predictions from the model's original environment."""
+    allow_unverified: bool = False
+    """Whether to import a model that may predict differently than in its original environment."""
     is_saved_here: bool = False
     """Whether this process has saved the model, which it received as an object."""
     previous_classes: tuple[str, ...] = ()

@@ -136,7 +136,8 @@ def import_model(
     """Write the package to a new directory, which is removed if the import fails.
 
     Raises:
-        ModelImportError: The model cannot be loaded or understood, or its package differs from it.
+        ModelImportError: The model cannot be loaded or understood, its package differs from it, or
+            it may differ from its origin and the request has no waiver.
         DataError: The sample cannot be read, or does not fit the model.
     """
     set_defaults(NO_TELEMETRY)  # before anything imports MLflow
@@ -147,12 +148,14 @@ def import_model(
             TemporaryDirectory(prefix="sluice-import-") as scratch,
             ignore_warnings(),
         ):
-            return _import(request, Path(scratch), to, on_step)
+            made = _import(request, Path(scratch), to, on_step)
+        made.verification.require_waiver(request)  # last, because other errors are more specific
     except BaseException as error:
         shutil.rmtree(to, ignore_errors=True)
         if isinstance(error, ModelImportError | WorkerError):
             raise ModelImportError.wrap(error, f"{strip_login(request.model)}: ") from error
         raise
+    return made
 
 
 def _import(
@@ -326,7 +329,7 @@ def _package(
         package=package,
         compilation=compilation,
         unused=sample.unused,
-        warnings=[verification.describe(), *notes] if verification.is_warning else notes,
+        warnings=[verification.describe(), *notes] if verification.is_suspect else notes,
         verification=verification,
         model=model,
         sample=sample,

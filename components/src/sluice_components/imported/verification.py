@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Literal
 
@@ -23,6 +23,9 @@ from sluice_components.plural import format_count
 
 USE_ORIGIN: Final = Text("pass {--python PATH} with the interpreter that saved the model")
 _USE_COLUMN: Final = Text("pass {--expected COLUMN} with its original predictions")
+_LEAST_EXPECTED: Final = 100
+"""The equal rows that clear a suspect import. They miss a change in 3% of the rows at most 5% of
+the time."""
 _SAVE_DEFINITIONS: Final = (
     "the file has only the name of a class or function from your notebook or script; run those"
     " definitions there, load the model, and save it with `cloudpickle.dump`, which includes them"
@@ -43,12 +46,26 @@ class Verification:
 
     status: Literal["verified", "same-versions", "unverified"]
     reason: str
-    is_warning: bool = False
-    """Whether there is a specific reason to expect other predictions."""
+    is_suspect: bool = False
+    """Whether there is a specific reason to expect other predictions, which needs a waiver."""
 
     def describe(self) -> str:
         """Return the status and its reason."""
-        return Text("{}: {}", self.status.replace("-", " "), self.reason)
+        status = "unverified, with a waiver" if self.is_suspect else self.status.replace("-", " ")
+        return Text("{}: {}", status, self.reason)
+
+    def require_waiver(self, request: ImportRequest) -> None:
+        """Refuse a model that may predict differently, unless the request accepts that.
+
+        Raises:
+            ModelImportError: The import is suspect, and has no waiver.
+        """
+        if self.is_suspect and not request.allow_unverified:
+            raise ModelImportError(
+                Text("not imported: {}", self.reason),
+                hint=Text("to accept the risk instead, pass {--allow-unverified}"),
+                code="UnverifiedImport",
+            )
 
 
 def verify_origin(
@@ -69,15 +86,23 @@ def verify_origin(
     if not matches:
         return found
     columns = ", ".join(f"{one.name!r} on {format_count(one.rows, 'row')}" for one in matches)
+    least = min(_LEAST_EXPECTED, len(rows))
+    if found.is_suspect:
+        matches = [one for one in matches if one.rows >= least]
+    if not matches:
+        reason = Text(
+            "{}; the column {} is too short, so fill {} rows", found.reason, columns, least
+        )
+        return replace(found, reason=reason)
     is_partial = hasattr(model, "predict_proba") and all(one.has_classes for one in matches)
-    if is_partial and found.is_warning:
+    if is_partial and found.is_suspect:
         reason = Text(
             "the classes equal the column {}, but the probabilities can still differ; add a column"
             " of original probabilities to {--expected}, or {}",
             columns,
             USE_ORIGIN,
         )
-        return Verification(status="unverified", reason=reason, is_warning=True)
+        return Verification(status="unverified", reason=reason, is_suspect=True)
     compared = "classes" if is_partial else "predictions"
     return Verification(status="verified", reason=f"the {compared} equal the column {columns}")
 
@@ -131,7 +156,7 @@ def _check_environment(
             ", ".join(changes),
             remedy,
         )
-        return Verification(status="unverified", reason=reason, is_warning=True)
+        return Verification(status="unverified", reason=reason, is_suspect=True)
     if worker:
         verified = Verification(
             status="verified", reason="the predictions equal those of the original environment"
@@ -144,7 +169,7 @@ def _check_environment(
             " written for; {}",
             remedy,
         )
-        return Verification(status="unverified", reason=reason, is_warning=True)
+        return Verification(status="unverified", reason=reason, is_suspect=True)
     is_sklearn = all(is_from(step, "sklearn") for step in list_steps(model.native))
     if saved.keys() - {SKLEARN} or (saved and is_sklearn):
         names = format_names([f"{name} {version}" for name, version in saved.items()])
@@ -164,7 +189,7 @@ def _check_python_path(model: ImportedModel) -> Verification | None:
         " install them in its interpreter, or else unset PYTHONPATH",
         ", ".join(ignored),
     )
-    return Verification(status="unverified", reason=reason, is_warning=True)
+    return Verification(status="unverified", reason=reason, is_suspect=True)
 
 
 def _check_time_units(model: ImportedModel, rows: pd.DataFrame) -> Verification | None:
@@ -185,4 +210,4 @@ def _check_time_units(model: ImportedModel, rows: pd.DataFrame) -> Verification 
         format_names(names),
         _USE_COLUMN,
     )
-    return Verification(status="unverified", reason=reason, is_warning=True)
+    return Verification(status="unverified", reason=reason, is_suspect=True)

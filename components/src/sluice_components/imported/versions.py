@@ -40,6 +40,8 @@ _FLAVOURS: Final = {
     "lgb_version": "lightgbm",
     "catboost_version": "catboost",
 }
+_WITHOUT_EFFECT: Final = frozenset({"cloudpickle", "packaging", "psutil", "setuptools"})
+"""Libraries that MLflow records for most models, and that compute no part of a prediction."""
 _CHUNK: Final = 2**20
 _OVERLAP: Final = 100
 
@@ -70,7 +72,7 @@ def read_saved_versions(files: Path, storage: Storage) -> dict[str, str]:
     for file in (REQUIREMENTS, *_CONSTRAINTS.findall(_read_text(files / REQUIREMENTS))):
         listed = read_requirements(files, file).items()
         saved |= {name: one for name, one in listed if one and name not in saved}
-    return saved
+    return {name: one for name, one in saved.items() if name not in _WITHOUT_EFFECT}
 
 
 def list_ignored(worker: Any) -> list[str]:

@@ -89,6 +89,13 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
             "--expected", metavar="A,B", help="columns with the model's original predictions"
         ),
     ] = None,
+    allow_unverified: Annotated[
+        bool,
+        typer.Option(
+            "--allow-unverified",
+            help="accept that the model may predict differently than where it was saved",
+        ),
+    ] = False,
     training_data: Annotated[
         str,
         typer.Option(

@@ -84,6 +84,7 @@ class ImportSettings:
     code: tuple[str, ...] = ()
     python: Path | None = None
     expected: tuple[str, ...] = ()
+    allow_unverified: bool = False
     is_saved_here: bool = False
 
     def __post_init__(self) -> None:
@@ -159,6 +160,7 @@ class ImportSettings:
             code=self.code,
             python=self.python,
             expected=self.expected,
+            allow_unverified=self.allow_unverified,
             is_saved_here=self.is_saved_here,
         )
 
@@ -398,7 +400,7 @@ def _describe(made: Imported, package: ModelPackage, options: ImportSettings) ->
     )
     yield Text(
         "origin: {}",
-        made.verification.status if made.verification.is_warning else made.verification.describe(),
+        made.verification.status if made.verification.is_suspect else made.verification.describe(),
     )
     if needs_environment(package):
         yield (
