@@ -5,7 +5,8 @@ kind: ModelDeployment
 metadata: {name: churn}
 spec:
   model: {uri: models:/churn/1}
-  strategy: {type: Immediate}
+  # A later model must prove its quality on labelled requests before it serves clients.
+  strategy: {type: Canary}
   gates:
   # Detects an error rate that is proven to exceed 5%.
   - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.05"}

@@ -1,4 +1,4 @@
-# A minimal canary. The default gates apply, with steps at 1%, 5%, 25% and 50% and an analysis at each but the first.
+# A minimal canary. A shadow waits for labels that prove the model's quality. Steps at 1%, 5%, 25% and 50% follow.
 # `sluice rollout plan -f` shows the full plan. Defaults are never written to the object.
 apiVersion: sluice.dev/v1alpha1
 kind: ModelDeployment

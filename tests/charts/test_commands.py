@@ -147,7 +147,7 @@ def a_candidate_is_tried(life: Life) -> None:
     """Run the runbook's commands while version 2 has part of the traffic."""
     text = (ROOT / "manifests" / "first-model.yaml").read_text()
     slow = "strategy: {type: Canary, steps: [{setWeight: 10}, {pause: {}}]}"
-    text = text.replace("models:/churn/1}", "models:/churn/2}").replace(IMMEDIATE, slow)
+    text = text.replace("models:/churn/1}", "models:/churn/2}").replace(STRATEGY, slow)
     (life.terminal.folder / "second.yaml").write_text(text)
     life.do("candidate", f"kubectl apply -n {SPACE} -f second.yaml")
     life.stage.until("churn", lambda status: status.get("phase") == "Paused")
@@ -195,7 +195,7 @@ SCENES: dict[str, Callable[[Life], None]] = {
     r"^kubectl get modeldeployments .*xargs": the_operator_went_first,
 }
 """What has already happened when a reader of install.md reaches a command."""
-IMMEDIATE = "strategy: {type: Immediate}"
+STRATEGY = "strategy: {type: Canary}"
 GET_NOTES = f"helm get notes sluice -n {SPACE}"
 UNINSTALL = f"helm uninstall sluice --namespace {SPACE}"
 KIND = f"helm upgrade --install sluice helm/sluice -n {SPACE} --values helm/sluice/values-kind.yaml"

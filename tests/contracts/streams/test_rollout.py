@@ -120,7 +120,7 @@ def shop(broker: Broker, tmp_path: Path) -> Iterator[Shop]:
 def test_a_bad_candidate_is_rolled_back_and_a_better_one_is_promoted_on_late_labels(
     shop: Shop, tmp_path: Path
 ) -> None:
-    canary = {"strategy": {"type": "Canary"}}
+    canary = {"strategy": {"type": "Canary", "waitForQuality": False}}
     first = shop.apply(build_package(tmp_path / "first", TRUTH | {"c": 0}), **canary)
     shop.until(lambda view: view["phase"] == "Healthy" and view["stream"]["lagging"] is False)
 

@@ -47,18 +47,21 @@ def planned(folder: Path, *documents: dict) -> dict:
 def test_a_minimal_strategy_is_expanded_to_its_steps_and_gates(tmp_path):
     plan = planned(tmp_path, deployment(strategy={"type": "Canary"}, gates=[]))
     assert plan["filled"] is True
-    assert [step["weight"] for step in plan["steps"]] == [1, 1, 5, 5, 25, 25, 50, 50, 100]
-    assert_message(plan["steps"][3]["ends"], "slo", "10m", "24h", "Pause")
+    assert [step["weight"] for step in plan["steps"]] == [0, 0, 1, 1, 5, 5, 25, 25, 50, 50, 100]
+    assert_message(plan["steps"][5]["ends"], "slo", "10m", "24h", "Pause")
     assert {gate["name"]: gate["from"] for gate in plan["gates"]} == {
         "slo": "strategy",
         "errors": "strategy",
         "latency": "strategy",
+        "shadow-quality": "strategy",
     }
-    assert (plan["guardrailAlpha"], plan["objectiveAlpha"]) == (0.02, 0.01)
+    assert (plan["guardrailAlpha"], plan["objectiveAlpha"]) == (0.022, 0.01)
+    assert plan["quality"]["required"] is True
 
 
 def test_a_plan_shows_whether_quality_is_gated_and_how_many_labels_it_needs(tmp_path):
-    plan = planned(tmp_path, deployment(strategy={"type": "Canary"}, gates=[]))
+    strategy = {"type": "Canary", "waitForQuality": False}
+    plan = planned(tmp_path, deployment(strategy=strategy, gates=[]))
     assert plan["quality"]["required"] is False
     assert plan["builtinGates"] == ["rejections", "canary-quality"]
     assert plan["totalGuardrailAlpha"] == 0.024
@@ -181,7 +184,7 @@ def test_the_package_determines_the_built_in_guardrails(tmp_path):
     amount_package(tmp_path / "model")
     plan = plan_shadow(tmp_path, SLO, model={"uri": (tmp_path / "model").as_uri()})
     assert plan["packageProblem"] is None
-    assert "MeanSquaredError" in {gate["metric"] for gate in plan["builtinGateDetails"]}
+    assert "MeanSquaredError" in {gate["metric"] for gate in plan["gates"]}
 
 
 @pytest.mark.parametrize("option", ["--rate=0", "--rate=nan", "--label-coverage=2"])

@@ -5,4 +5,5 @@ metadata:
   name: churn
 spec:
   model: {uri: "models:/churn@challenger"}
+  # A new version must prove its quality on labelled requests before it serves clients.
   strategy: {type: Canary}

@@ -509,7 +509,8 @@ spec:
                     - Immediate
                   steps:
                     description: Steps to run in order before promotion. Canary, Shadow and BlueGreen
-                      have default steps, which `sluice rollout plan` shows.
+                      have default steps, which wait for a verdict on prediction quality. `sluice rollout
+                      plan` shows them.
                     type: array
                     default: []
                     items:
@@ -773,6 +774,11 @@ spec:
                     description: Allows a rollout without any enforced gate.
                     type: boolean
                     default: false
+                  waitForQuality:
+                    description: '`false` lets the default steps promote a candidate without a verdict
+                      on its prediction quality, for models that get no labels in time. It has no effect
+                      on your own steps.'
+                    type: boolean
                   maxWeightBeforeObjectives:
                     description: Maximum weight of a candidate until every Objective is proven safe.
                     type: integer

@@ -1,8 +1,8 @@
 """Guardrails that every rollout gets in addition to the gates of its spec.
 
 They are added before a pass is recorded, so a replay finds them in the recorded spec and earlier
-records replay without them. No step waits for their verdict, except for a server's rejections and
-the objective's weights.
+records replay without them. No step waits for their verdict, except for a server's rejections, the
+objective's weights and the gates of `default_quality`.
 """
 
 from collections.abc import Collection, Iterator
@@ -16,6 +16,7 @@ from sluice_core.tally import ModelObjective
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.policy import ALPHA
 
+from sluice_operator.rollout.default_quality import rename_gate, require_quality
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.quality_guardrails import (
     CLASSIFICATION,
@@ -59,10 +60,11 @@ def add_builtin_gates(
     """
     if not metrics or spec.strategy.type is StrategyType.IMMEDIATE:
         return spec
+    spec = require_quality(spec, task, objective)
     names = {gate.name for gate in spec.gates}
     listed = _list_gates(spec, list_quality_guardrails(spec, task, objective, status))
     listed = _add_skew_gate(spec, listed) if has_views else listed
-    wanted = [_rename(gate, names) for gate in listed if gate.metric in metrics]
+    wanted = [rename_gate(gate, names) for gate in listed if gate.metric in metrics]
     if status is not None and _would_lose_evidence(spec, status, wanted):
         return spec
     gates = (*_reserve_alpha(spec.gates), *wanted[: MAX_GATES - len(spec.gates)])
@@ -152,12 +154,6 @@ def _add_skew_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
     for one in others:
         yield one if one is _REJECTIONS or one.on_harm else one.model_copy(update=lowered)
     yield _SKEW
-
-
-def _rename(gate: Gate, taken: Collection[str]) -> Gate:
-    while gate.name in taken:
-        gate = gate.model_copy(update={"name": f"{gate.name}-2"})
-    return gate
 
 
 def _reserve_alpha(gates: tuple[Gate, ...]) -> tuple[Gate, ...]:

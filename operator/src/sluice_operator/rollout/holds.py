@@ -7,6 +7,7 @@ only when a hold does.
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
+from sluice_core.api.defaults import OPT_OUT, QUALITY_STEP
 from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, Forbids, Hold, HoldKind
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Spec, Step, StrategyType
@@ -388,6 +389,8 @@ def _build_step_hold(spec: Spec, status: Status, step: Step) -> Hold:
             remedy = "The time limit has passed. Provide more data, skip the step, or abort"
         if advice := _advise_backtest(spec, status, gates):
             remedy, needs_user = advice, True
+    if step.name == QUALITY_STEP and (gates or step.approval):
+        remedy += f". {OPT_OUT}"
     text = f"Step {status.step + 1} ({step.title}) waits for {what}"
     key = build_step_key(status)
     return _hold(kind, key, text, remedy, gates, needs_user=needs_user, actions=verbs)

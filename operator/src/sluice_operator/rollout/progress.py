@@ -9,6 +9,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import lru_cache
 
+from sluice_core.api.defaults import QUALITY_STEP, has_default_steps
 from sluice_core.api.holds import MAX_POSTPONED, HoldKind, Progress, Proof, StepRecord, Waiver
 from sluice_core.api.metric import BURST_METRICS, VS_ANCHOR
 from sluice_core.api.v1alpha1 import Gate, Spec, Step
@@ -93,7 +94,8 @@ def follow_edits(spec: Spec, status: Status, now: datetime) -> Followed:
         one for one in progress.postponed if _list_alike(spec, status, one, plan[first:])
     )
     is_lost = found is None or postponed != progress.postponed
-    if is_lost and not is_waived(status, build_edit_key(spec, status)):
+    is_confirmed = is_waived(status, build_edit_key(spec, status)) or _has_opted_out(spec, progress)
+    if is_lost and not is_confirmed:
         return _pause_for_edit(status, progress, now)
     index = first if found is None else min(first, found)
     if (plan[index].weight, plan[index].mirror) != status.earned_traffic:
@@ -108,6 +110,12 @@ def follow_edits(spec: Spec, status: Status, now: datetime) -> Followed:
         return replace(status, step=index, progress=progress.model_copy(update=moved)), ()
     restarted = progress.model_copy(update=moved | {"serial": progress.serial + 1})
     return _restart_at(spec, _end_step_pause(status, now), restarted, now)
+
+
+def _has_opted_out(spec: Spec, progress: Progress) -> bool:
+    """Return whether the edit is the one that the hold of the running step has named."""
+    is_waiting = any(one.name == QUALITY_STEP for one in (progress.current, *progress.postponed))
+    return is_waiting and spec.strategy.wait_for_quality is False and has_default_steps(spec)
 
 
 def _count_finished(plan: Plan, progress: Progress) -> int:

@@ -22,6 +22,7 @@ from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 
 CLASSIFICATION, REGRESSION = "Classification", "Regression"
+SHADOW_QUALITY = "shadow-quality"
 
 
 def list_quality_guardrails(
@@ -59,7 +60,7 @@ def _build_shadow_gate(
     """Build the gate. Beside an own gate on another metric, only lost detections roll back."""
     margin = METRICS[metric].margins[Comparison.PAIRED]
     return Gate(
-        name="shadow-quality",
+        name=SHADOW_QUALITY,
         metric=metric,
         comparison=Comparison.PAIRED,
         costs=round_costs(costs) if costs else None,

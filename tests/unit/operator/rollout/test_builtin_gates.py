@@ -19,7 +19,7 @@ from support.rollout.specs import CANDIDATE, STABLE, sight, spec, status, window
 
 ALL = frozenset(Metric)
 SPLIT_QUALITY = Gate(name="quality", metric="Accuracy", labels={"maturity": "1h"})
-CANARY = apply_defaults(spec(strategy={"type": "Canary"}, gates=[]))
+CANARY = apply_defaults(spec(strategy={"type": "Canary", "waitForQuality": False}, gates=[]))
 
 
 def list_added(own, task=CLASSIFICATION, metrics=ALL):
@@ -31,7 +31,7 @@ def list_added(own, task=CLASSIFICATION, metrics=ALL):
 
 def test_the_quality_guardrail_follows_the_task_and_the_steps():
     assert list_added(CANARY)["canary-quality"] is Metric.ACCURACY
-    shadow = apply_defaults(spec(strategy={"type": "Shadow"}, gates=[]))
+    shadow = apply_defaults(spec(strategy={"type": "Shadow", "waitForQuality": False}, gates=[]))
     assert list_added(shadow, REGRESSION) == {
         "rejections": Metric.REJECTION_RATE,
         "shadow-quality": Metric.MEAN_ABSOLUTE_ERROR,

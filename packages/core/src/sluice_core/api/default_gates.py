@@ -38,6 +38,8 @@ MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=16
 """One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
 pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
 """
+MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
+"""A proof needs hundreds of positives, which take longer to collect than as many labels."""
 MIN_LABELS = 2_000
 """An equally good model needs about this many anyway. A model that starts well needs no fewer."""
 MIN_POSITIVES = 50

@@ -29,6 +29,10 @@ from sluice_core.api.v1alpha1 import (
 TYPES_WITH_STEPS = frozenset({StrategyType.CANARY, StrategyType.SHADOW, StrategyType.BLUE_GREEN})
 """Strategies that consist of steps. Each has default steps."""
 
+QUALITY_STEP = "quality-verdict"
+"""The name of the step that the operator adds to default steps, once it knows the objective."""
+OPT_OUT = "To go without a verdict on quality, set spec.strategy.waitForQuality: false"
+
 SERVER_SLO_ALPHA = 0.001
 """The alpha of that gate where it is added to a server's own steps."""
 FIRST_WEIGHT, FIRST_PAUSE = 1, timedelta(minutes=5)
@@ -52,10 +56,14 @@ def apply_defaults(spec: Spec) -> Spec:
     if spec.strategy.steps or spec.strategy.type not in TYPES_WITH_STEPS:
         return spec
     gates = spec.gates if spec.strategy.ungated else add_default_gates(spec.gates)
-    strategy = spec.strategy.model_copy(
-        update={"steps": tuple(_STEPS[spec.strategy.type](gates, spec.gates))}
-    )
+    strategy = spec.strategy.model_copy(update={"steps": tuple(_STEPS[spec.strategy.type](gates))})
     return spec.model_copy(update={"strategy": strategy, "gates": gates})
+
+
+def has_default_steps(spec: Spec) -> bool:
+    """Return whether the steps of a completed spec are those that `apply_defaults` adds."""
+    build = None if spec.is_external else _STEPS.get(spec.strategy.type)
+    return build is not None and spec.strategy.steps == tuple(build(spec.gates))
 
 
 def _require_slo(spec: Spec) -> Spec:
@@ -85,7 +93,7 @@ def _require_slo(spec: Spec) -> Spec:
     return spec.model_copy(update={"strategy": strategy, "gates": gates})
 
 
-def _build_canary(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
+def _build_canary(gates: tuple[Gate, ...]) -> Iterator[Step]:
     yield Step(set_weight=FIRST_WEIGHT)
     yield Step(pause=PauseStep(duration=FIRST_PAUSE))
     *early, last = WEIGHTS
@@ -93,26 +101,24 @@ def _build_canary(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[St
         yield Step(set_weight=weight)
         yield build_analysis(find_slo(gates), gates, MIN_DURATION)
     yield Step(set_weight=last)
-    yield build_analysis((*find_slo(gates), *find_objectives(own)), gates, MIN_DURATION)
+    yield build_analysis((*find_slo(gates), *find_objectives(gates)), gates, MIN_DURATION)
 
 
-def _build_shadow(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
+def _build_shadow(gates: tuple[Gate, ...]) -> Iterator[Step]:
     yield Step(mirror=MirrorStep(percent=100))
-    awaited = (*find_slo(gates), *find_objectives(own), *find_paired_gates(own))
+    awaited = (*find_slo(gates), *find_objectives(gates), *find_paired_gates(gates))
     yield build_analysis(awaited, gates, MIN_SHADOW_DURATION)
 
 
-def _build_blue_green(gates: tuple[Gate, ...], own: tuple[Gate, ...]) -> Iterator[Step]:
-    yield from _build_shadow(gates, own)
+def _build_blue_green(gates: tuple[Gate, ...]) -> Iterator[Step]:
+    yield from _build_shadow(gates)
     yield Step(set_weight=100)
 
 
-_STEPS: Mapping[StrategyType, Callable[[tuple[Gate, ...], tuple[Gate, ...]], Iterator[Step]]] = (
-    MappingProxyType(
-        {
-            StrategyType.CANARY: _build_canary,
-            StrategyType.SHADOW: _build_shadow,
-            StrategyType.BLUE_GREEN: _build_blue_green,
-        }
-    )
+_STEPS: Mapping[StrategyType, Callable[[tuple[Gate, ...]], Iterator[Step]]] = MappingProxyType(
+    {
+        StrategyType.CANARY: _build_canary,
+        StrategyType.SHADOW: _build_shadow,
+        StrategyType.BLUE_GREEN: _build_blue_green,
+    }
 )

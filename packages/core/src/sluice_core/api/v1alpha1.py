@@ -362,12 +362,18 @@ class Strategy(ApiModel):
     """
     steps: tuple[Step, ...] = Field(default=(), max_length=32)
     """Steps to run in order before promotion. Canary, Shadow and BlueGreen have default steps,
-    which `sluice rollout plan` shows.
+    which wait for a verdict on prediction quality. `sluice rollout plan` shows them.
     """
     experiment: Experiment | None = None
     """ABTest: the experiment that runs instead of steps."""
     ungated: bool = False
     """Allows a rollout without any enforced gate."""
+    wait_for_quality: bool | None = Field(
+        default=None, repr=False, exclude_if=lambda one: one is None
+    )
+    """`false` lets the default steps promote a candidate without a verdict on its prediction
+    quality, for models that get no labels in time. It has no effect on your own steps.
+    """
     max_weight_before_objectives: Annotated[int, Field(ge=1, le=100)] = 50
     """Maximum weight of a candidate until every Objective is proven safe."""
 

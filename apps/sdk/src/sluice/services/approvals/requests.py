@@ -34,6 +34,7 @@ from sluice_kube.resources import (
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
+from sluice_operator.rollout.default_quality import require_quality
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.objective import choose_objective
 
@@ -449,6 +450,7 @@ def _build_interface(place: Namespace, model: Model) -> ModelInterface:
 
 
 def _list_settings(spec: Spec, objective: ModelObjective | None) -> Iterator[tuple[str, str]]:
+    spec = require_quality(spec, objective=objective)
     strategy = spec.strategy
     ungated = ", without any enforced gate" if strategy.ungated else ""
     yield "strategy", f"{strategy.type}{ungated}, bake {format_duration(spec.rollback.bake)}"

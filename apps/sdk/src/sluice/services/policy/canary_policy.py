@@ -6,6 +6,7 @@ from datetime import timedelta
 from typing import Final
 
 from sluice_base.text import Text
+from sluice_core.api.default_gates import MAX_DURATION_FOR_RARE_CLASS
 from sluice_core.api.gate import Gate, Labels
 from sluice_core.api.metric import METRICS
 from sluice_core.api.scalars import LONGEST, format_with_days
@@ -19,7 +20,6 @@ from sluice_package.segments import read_segments
 
 from sluice.services.messages.notices import inform, warn
 from sluice.services.policy.default_policy import (
-    MAX_DURATION_FOR_RARE_CLASS,
     QualityGate,
     add_segments,
     build_prediction_gate,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 import yaml
-from sluice_core.api.default_gates import MAX_DURATION_WITH_LABELS
+from sluice_core.api.default_gates import MAX_DURATION_FOR_RARE_CLASS, MAX_DURATION_WITH_LABELS
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
 from sluice_core.api.metric import METRICS, WEIGHTED_METRICS, Metric
 from sluice_core.api.scalars import format_with_days
@@ -33,8 +33,6 @@ from sluice_package.package import ModelPackage
 from sluice_package.segments import OTHER, SegmentColumn
 
 MIN_DISAGREEMENT, MAX_DISAGREEMENT = 0.05, 0.25
-MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
-"""A proof needs hundreds of positives, which take longer to collect than as many labels."""
 MIN_DAYS, MAX_DURATION_FOR_DAYS = 7, timedelta(days=35)
 _NO_HOLDOUT = "There are no hold-out results, so this is the default margin."
 

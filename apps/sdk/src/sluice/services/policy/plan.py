@@ -10,6 +10,7 @@ from typing import Any
 
 from sluice_base.text import Text
 from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.defaults import OPT_OUT, QUALITY_STEP
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
@@ -29,7 +30,8 @@ from sluice_core.errors import SpecError
 from sluice_judge.gates import fill_gate
 from sluice_judge.pairs.measures import MEASURES
 from sluice_ledger.archive.policy import read_policy
-from sluice_operator.rollout.builtin_gates import CLASSIFICATION, add_builtin_gates
+from sluice_operator.rollout.builtin_gates import ALPHA, CLASSIFICATION, add_builtin_gates
+from sluice_operator.rollout.default_quality import require_quality
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import find_objectives
 from sluice_operator.rollout.quality import find_quality_gates
@@ -104,6 +106,7 @@ def build_plans(
             model = describe_server(server)
         else:
             model = read_model(spec.model.uri, target, workspace, Path(source).parent)
+        spec = require_quality(spec, objective=model.objective)
         kept = installation.assume_retention(spec)
         forecast = partial(
             LabelForecast,
@@ -181,6 +184,8 @@ def _describe_quality(spec: Spec, builtin: tuple[Gate, ...], target: Target) -> 
             if one.analysis and set(required) & set(one.analysis.gates)
         ):
             message += " With onInconclusive: Proceed, the rollout may continue without a verdict."
+        if any(one.name == QUALITY_STEP for one in spec.strategy.steps):
+            message += f" {OPT_OUT}."
         return {"required": True, "message": message}
     guardrails = [
         one.name
@@ -333,7 +338,9 @@ def _gate_origin(gate: Gate, own: set[str], spec: Spec) -> str:
     added = (
         build_log_quality_gates(spec.model_copy(update={"gates": ()})) if spec.is_external else ()
     )
-    return "strategy" if gate in {*DEFAULTS, *added} else "template"
+    steps = (step.analysis for step in spec.strategy.steps if step.name == QUALITY_STEP)
+    is_quality = gate.alpha == ALPHA and any(one and gate.name in one.gates for one in steps)
+    return "strategy" if is_quality or gate in {*DEFAULTS, *added} else "template"
 
 
 def format_strategy(one: Plan) -> str:

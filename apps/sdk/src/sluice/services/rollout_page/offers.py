@@ -20,6 +20,7 @@ from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.model_names import name_model, name_models
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts, choose_revision
+from sluice_operator.rollout.default_quality import require_quality
 from sluice_operator.rollout.holds import forbids_next_step
 from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
@@ -144,7 +145,7 @@ def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
     """Yield the actions that the controller's own rule accepts. No record is read."""
     status, spec = parse_status(body), None
     with suppress(SpecError):
-        spec = read_spec(body)
+        spec = require_quality(apply_defaults(read_spec(body)))
     for key, command in COMMANDS.items():
         revision = choose_revision(status, spec, command.verb)
         is_possible = _check_holds(body, status, command.verb)
@@ -153,7 +154,7 @@ def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
         if is_possible is None:
             is_possible = _is_possible(target, spec, status, command.verb, revision)
         if revision and is_possible:
-            yield _build_offer(body, spec and apply_defaults(spec), status, key, revision)
+            yield _build_offer(body, spec, status, key, revision)
 
 
 def _check_holds(body: Object, status: Status, verb: ActionVerb) -> bool | None:
@@ -210,7 +211,7 @@ def _is_possible(
         return False  # the spec no longer names the rejected model, so no rollout would start
     action = Action(id=f"{status.last_action}+", verb=verb, revision=revision)
     seen = Observation(now=datetime.now(UTC), actions=(action,))
-    result = apply_user_action(apply_defaults(spec), status, seen)
+    result = apply_user_action(spec, status, seen)
     try:
         if verb is ActionVerb.UNDO:
             reject_repeated_undo(target, status)

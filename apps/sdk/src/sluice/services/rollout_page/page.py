@@ -18,6 +18,7 @@ from sluice_operator.controller.monitor_states import MONITOR_OK
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.controller.stored_messages import restore_message
+from sluice_operator.rollout.default_quality import require_quality
 from sluice_operator.rollout.gates import find_awaited_gates
 from sluice_operator.rollout.status import Status
 from sluice_ui.charts import Chart
@@ -290,7 +291,7 @@ def _read_attempt(
         record.candidate, record.stable = view["candidate"], view["stable"]
     if record.spec is None and number == latest:  # This lacks templates and built-in gates.
         with suppress(SpecError):
-            record.spec = apply_defaults(read_spec(body))
+            record.spec = require_quality(apply_defaults(read_spec(body)))
     return record
 
 

@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 
 from sluice_core.api.approval import APPROVAL_REQUIREMENTS, NO_REJECTION
 from sluice_core.api.backends import BackendType
+from sluice_core.api.defaults import OPT_OUT
 from sluice_core.api.holds import Hold, HoldKind, parse_candidate_holds
 from sluice_core.phase import PauseReason
 from sluice_judge.pair_evidence import Concern
@@ -163,6 +164,8 @@ class Wait:
 
     def list_details(self) -> Iterator[str]:
         """Yield the holds that neither `describe`, the gates nor the requirements show."""
+        if OPT_OUT in self.lead.remedy:
+            yield f"{OPT_OUT}."
         for one in self.holds:
             if one.kind == HoldKind.CLEARANCE or _is_routine(one) or not one.key:
                 continue
