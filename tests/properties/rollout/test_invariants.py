@@ -28,6 +28,7 @@ INVARIANTS = {
     "nothing blocks a rollback": {"7 abort": 50, "7 harm": 20, "7 undo": 20, "7 deletion": 20},
     "the undo target changes only with stable": {"8 undo": 20, "8 undo target": 1000},
     "the status lists every hold": {"9 holds": 1000, "9 reason": 20},
+    "stable serves while a finding waits": {"10 withheld": 20, "10 returned": 2, "10 flapping": 2},
     "a record replays to an equal decision": {"9 replay": 100},
     "a rollback needs only the router": {"only the router": 10},
     "no weight rises during a rollback": {"rollback": 400},

@@ -4040,6 +4040,16 @@ spec:
                     type: integer
                     maximum: 100
                     minimum: 0
+                  withheldWeight:
+                    description: The percentage that the candidate gets back. Present while stable serves
+                      all requests because of a finding.
+                    type: integer
+                    maximum: 100
+                    minimum: 0
+                  withholdings:
+                    description: How often findings have taken the candidate's traffic away in this attempt.
+                    type: integer
+                    minimum: 0
                   observedWeight:
                     description: Percentage of requests that the router sends to the candidate. Absent
                       if unknown.

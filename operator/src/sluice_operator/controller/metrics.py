@@ -70,7 +70,7 @@ class Deployments(Collector):
         for key, state in islice(sorted(self.known().items()), MOST_DEPLOYMENTS):
             status = state.status
             phase.add_metric((*key, state.phase or status.shown_phase), 1)
-            wanted.add_metric(key, 0 if status.is_external else status.weight)
+            wanted.add_metric(key, 0 if status.is_external else status.live_weight)
             if state.observed_weight is not None:
                 observed.add_metric(key, state.observed_weight)
             if status.history:

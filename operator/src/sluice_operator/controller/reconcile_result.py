@@ -52,6 +52,8 @@ _ABOUT_CANDIDATE = frozenset(
         "RollingBack",
         "SteppedByHand",
         "StepStarted",
+        "TrafficReturned",
+        "TrafficWithheld",
     }
 )
 """Reasons of events that are about the judged revision, but do not always mention it."""
@@ -216,7 +218,7 @@ def decision_to_dict(result: ReconcileResult) -> Plain:
         "message": format_message(message),
         "phase": after.shown_phase,
         "step": after.step,
-        "weight": 0 if after.is_external else after.weight,
+        "weight": 0 if after.is_external else after.live_weight,
         "mirror": 0 if after.is_external else after.mirror,
     }
     if code := get_code(message):

@@ -330,7 +330,7 @@ def _message(status: Status, serving: ServingStatus, stall: StallReason) -> str:
     earlier = _find_described_outage(status.message)
     if earlier and status.stable.name not in serving.ready:
         said = format_message(said.replace(earlier, format_outage(status.stable.name, serving), 1))
-    answering = status.candidate if status.weight == ALL_TRAFFIC else None
+    answering = status.candidate if status.live_weight == ALL_TRAFFIC else None
     if _is_silent(status, serving):
         silence = format_outage(status.stable.name, serving)
         if earlier:
@@ -402,7 +402,9 @@ def _step(spec: Spec, status: Status) -> Plain | None:
 def _traffic(status: Status, seen: Observation) -> Plain:
     return _without_none(
         {
-            "desiredWeight": status.weight,
+            "desiredWeight": status.live_weight,
+            "withheldWeight": status.weight if status.is_withheld else None,
+            "withholdings": status.withholdings or None,
             "observedWeight": observed_weight(status, seen),
             "mirrorPercent": status.mirror,
             "peakWeight": status.peak_weight,

@@ -58,6 +58,7 @@ from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.rollout.undo_target import set_undo_target
+from sluice_operator.rollout.withholding import withhold_traffic
 
 RULES: tuple[Rule, ...] = (
     remove_when_deleted,
@@ -144,6 +145,7 @@ def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     edited = keep_manual_pause(RuleResult(status=moved, events=events), seen)
     result = apply_guarded(RULES, spec, edited.status, bind_actions(status.holds, seen))
     result = keep_manual_pause(carry_manual_pause(status, result), seen)
+    result = withhold_traffic(spec, result, seen)
     after = record_progress(spec, edited.status, end_stale_preview(result.status), seen.now)
     after = publish_holds(spec, set_undo_target(status, after, seen.rules), seen)
     return replace(result, status=after, events=(*updated.events, *edited.events, *result.events))

@@ -1,7 +1,7 @@
 """The findings that a user must accept, including those whose gate was edited since."""
 
+from collections.abc import Iterator
 from dataclasses import replace
-from datetime import timedelta
 
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.metric import VS_ANCHOR
@@ -13,10 +13,7 @@ from sluice_judge.pair_evidence import FINDINGS, Concern
 
 from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, get_concern
 from sluice_operator.rollout.gates import find_enforced_gates
-from sluice_operator.rollout.status import CONCERN_PAUSES, GateState, Status
-
-PERIOD_LOSS_LIMIT = timedelta(days=8)
-"""How long a canary serves clients with an unaccepted loss. It includes a weekly label upload."""
+from sluice_operator.rollout.status import GateState, Status
 
 
 def find_findings(spec: Spec, status: Status) -> Concerns:
@@ -24,13 +21,6 @@ def find_findings(spec: Spec, status: Status) -> Concerns:
     names = (one.split("/") for one in status.kept_findings if one not in status.accepted)
     kept = {gate: Concern(concern) for gate, concern in names}
     return {**kept, **find_concerns(spec, status, Concern.SUSPECTED)}
-
-
-def has_loss_deadline(spec: Spec, status: Status) -> bool:
-    """Return whether a finding pauses a candidate that serves clients, and no user holds it."""
-    is_serving = status.weight > 0 and not spec.is_external
-    is_unattended = not (status.manual_pause or spec.suspend)
-    return is_serving and is_unattended and status.pause_reason in CONCERN_PAUSES
 
 
 def keep_findings(spec: Spec, before: Status, after: Status) -> Status:
@@ -61,7 +51,21 @@ def keep_findings(spec: Spec, before: Status, after: Status) -> Status:
         for one, name in names.items()
         if not (one in after.accepted or _is_judged(one, gates.get(name), after.gates.get(name)))
     )
-    return replace(after, kept_findings=tuple(kept))
+    lapsed = _list_lapsed(spec, before, after) if _is_latched(before) else ()
+    return replace(after, kept_findings=tuple(dict.fromkeys((*kept, *lapsed))))
+
+
+def _is_latched(status: Status) -> bool:
+    """Traffic returns automatically only once in an attempt, so that it cannot flap."""
+    return status.is_withheld and status.withholdings > 1
+
+
+def _list_lapsed(spec: Spec, before: Status, after: Status) -> Iterator[str]:
+    """Yield the listed findings that their gates no longer report."""
+    current = find_concerns(spec, after, Concern.SUSPECTED)
+    for one in before.holds:
+        if one.kind == HoldKind.FINDING and one.subjects[0] not in current:
+            yield f"{one.subjects[0]}/{one.key.rpartition('/')[2]}"
 
 
 def _is_erased(name: str, gate: Gate | None, before: Status, after: Status) -> bool:
@@ -102,11 +106,12 @@ def _was_strong(status: Status, gate: str) -> bool:
 
 def describe_finding(status: Status, gate: str, concern: Concern) -> str:
     """Describe a concern without figures."""
-    is_kept = f"{gate}/{concern}" in status.kept_findings
-    note = (
-        " (reported before an edit, a backtest or a restart reset its evidence)" if is_kept else ""
-    )
-    return f"{gate} {FINDINGS[concern]}{note}"
+    text = f"{gate} {FINDINGS[concern]}"
+    if f"{gate}/{concern}" not in status.kept_findings:
+        return text
+    if _is_latched(status):
+        return f"{text} (no longer reported, but findings have taken the traffic away repeatedly)"
+    return f"{text} (reported before an edit, a backtest or a restart reset its evidence)"
 
 
 def describe_findings(status: Status, concerns: Concerns) -> Message:

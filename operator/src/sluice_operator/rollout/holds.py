@@ -19,13 +19,7 @@ from sluice_judge.gates import can_tally
 from sluice_judge.pair_evidence import Concern, LabelProblem
 
 from sluice_operator.rollout.concerns import find_concerns, find_holding_gates, find_open_gates
-from sluice_operator.rollout.findings import (
-    PERIOD_LOSS_LIMIT,
-    describe_finding,
-    find_findings,
-    has_loss_deadline,
-    is_catching_up,
-)
+from sluice_operator.rollout.findings import describe_finding, find_findings, is_catching_up
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
@@ -292,8 +286,8 @@ def _list_harm(spec: Spec, status: Status) -> Iterator[Hold]:
 def _list_findings(spec: Spec, status: Status) -> Iterator[Hold]:
     for gate, concern in find_findings(spec, status).items():
         remedy = "Accept the finding to continue with this candidate, or abort the rollout"
-        if concern is Concern.PERIOD_LOSS and has_loss_deadline(spec, status):
-            remedy += f". It is rolled back after a pause of {PERIOD_LOSS_LIMIT.days} days"
+        if status.is_withheld:
+            remedy += ". Until then, stable serves all requests"
         yield _hold(
             HoldKind.FINDING,
             build_concern_key(status, gate, concern),

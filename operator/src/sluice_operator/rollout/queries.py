@@ -123,7 +123,7 @@ def _is_only_mirrored(spec: Spec, status: Status, judged: Revision) -> bool:
     Mirroring comes before the first weight. The candidate serves clients from the pass in which the
     router reports that weight, and later weights do not change this.
     """
-    if status.phase is Phase.BAKING:
+    if status.phase is Phase.BAKING or status.is_withheld:  # its clients' labels still count
         return False
     if not status.routing.routes.weights.get(judged.name):
         return True

@@ -226,7 +226,7 @@ def observe_serving(memory: Memory, clients: Clients) -> ServingStatus:
     """Return the engine's state, with any outages and the failure of its last write."""
     stable, candidate = memory.status.stable, memory.status.candidate
     serving = clients.serving.observe(memory.status.deployment)
-    watched = (stable, candidate) if memory.status.weight == ALL_TRAFFIC else (stable,)
+    watched = (stable, candidate) if memory.status.live_weight == ALL_TRAFFIC else (stable,)
     outages = {
         one.name: found for one in watched if one and (found := clients.find_outage(one.name))
     }

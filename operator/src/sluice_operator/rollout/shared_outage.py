@@ -22,7 +22,7 @@ def is_outage_shared(spec: Spec, status: Status, seen: Observation) -> bool:
     if status.interruption is not None:
         return True
     is_running = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
-    if not (seen.max_outages and is_running and (status.weight or status.mirror)):
+    if not (seen.max_outages and is_running and (status.live_weight or status.mirror)):
         return False
     if status.pause is not None and status.pause.reason is PauseReason.STABLE_AWAY:
         return False  # the candidate has worked without stable

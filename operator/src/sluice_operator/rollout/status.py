@@ -307,6 +307,11 @@ class Status:
     step_since: datetime | None = None
     """When the step's traffic was verified, moved forward by any time without evidence."""
     weight: int = 0
+    """The percentage that the candidate has earned. See `live_weight`."""
+    is_withheld: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    withholdings: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """Whether a finding has moved the candidate's clients to stable, and how often in this attempt.
+    See `rollout.withholding`."""
     mirror: int = 0
     epoch: int = 0
     """Version of the desired traffic. See `DesiredTraffic.epoch`."""
@@ -364,13 +369,18 @@ class Status:
             candidate=self.candidate,
             previous=self.previous,
             standby=self.standby,
-            weight=ALL_TRAFFIC if self.has_failed_over else self.weight,
+            weight=ALL_TRAFFIC if self.has_failed_over else self.live_weight,
             mirror=self.mirror,
             epoch=self.epoch,
             preparing_since=self._preparing_since,
             attempt=self.attempt,
             testers=self._testers,
         )
+
+    @property
+    def live_weight(self) -> int:
+        """The percentage of clients that the candidate serves, apart from a failover."""
+        return 0 if self.is_withheld else self.weight
 
     @property
     def _testers(self) -> tuple[str, ...]:
@@ -395,7 +405,7 @@ class Status:
 
     @property
     def earned_traffic(self) -> tuple[int, int]:
-        """The candidate's weight and mirror, apart from a failover or a shared outage."""
+        """The candidate's weight and mirror, apart from a failover, an outage or a finding."""
         traffic = self.interruption or self
         return traffic.weight, traffic.mirror
 

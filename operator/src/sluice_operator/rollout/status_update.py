@@ -163,7 +163,7 @@ def _may_grow(state: GateState, now: datetime) -> bool:
 
 def _lacks_one_revision(gate: Gate, status: Status, window: Window) -> bool:
     """Return whether a low-traffic rejection window must grow until both revisions have data."""
-    if gate.metric is not Metric.REJECTION_RATE or not (status.weight or status.mirror):
+    if gate.metric is not Metric.REJECTION_RATE or not (status.live_weight or status.mirror):
         return False
     return not all(arm and arm.total for arm in (window.stable, window.candidate))
 
@@ -260,7 +260,7 @@ def _unready_since(status: Status, seen: Observation) -> datetime | None:
     After an engine restart, all servers start again, and their startup time is no evidence against
     a promoted model. During a bake, the timer starts once the previous revision is ready.
     """
-    judged, has_traffic = status.judged_revision, status.weight or status.mirror
+    judged, has_traffic = status.judged_revision, status.live_weight or status.mirror
     if judged is None or not (has_traffic or status.phase is Phase.BAKING):
         return None
     if judged.name in seen.serving.ready or find_retired_url(status, seen):

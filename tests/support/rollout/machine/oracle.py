@@ -9,13 +9,14 @@
 7. Nothing blocks an abort, a rollback or an undo.
 8. The undo target changes only when another model becomes stable.
 9. The status lists every hold, and every record replays.
+10. A candidate with an open finding serves no clients, and its traffic does not flap.
 """
 
 from dataclasses import replace
 
 from sluice_core.clearance import Effect
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
-from sluice_core.rules_version import UNIT_RULES
+from sluice_core.rules_version import PROOF_RULES, UNIT_RULES
 from sluice_core.types import Action, ActionVerb, Revision, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.revision import build_revision
@@ -41,6 +42,8 @@ class Oracle:
         self._promoted: set[Revision] = set()
         self._paused: set[str] = set()
         """The revisions whose rollout ended during a manual pause, without being rejected."""
+        self._returns, self._is_attended = 0, False
+        """How often withheld traffic has returned without a user, and whether one has acted."""
         self._counts, self._expect, self._expect_none = (
             report.counts,
             report.expect,
@@ -66,8 +69,10 @@ class Oracle:
             self._follow_stable(done)
         if seen.rules > UNIT_RULES:
             self._check_status(done)
+        self._check_withholding(done, action)
 
     def _start_attempt(self, after: Status) -> None:
+        self._returns = 0
         self.attempt = Attempt(after.attempt, is_return=after.candidate in self._promoted)
         if after.candidate and after.candidate.name in self._paused:
             self._paused.remove(after.candidate.name)
@@ -140,6 +145,22 @@ class Oracle:
         self._expect_none("3 proofs", attempt.list_lost_proofs(weight, mirror))
         if min(weight, 100) > spec.strategy.max_weight_before_objectives and attempt.plan:
             self._expect_none("1 objectives", attempt.list_open_objectives(spec))
+
+    def _check_withholding(self, done: Reconciliation, action: Action | None) -> None:
+        before, after, attempt = done.before, done.decision.status, self.attempt
+        if done.seen.rules < PROOF_RULES or not after.on_trial or done.spec.is_external:
+            return
+        was, now = before.routing.weight, after.routing.weight
+        if after.weight and attempt.list_open_findings() and not after.has_failed_over:
+            self._expect("10 withheld", not now)
+        if after.weight and not now:
+            self._expect("10 withheld", any(one.blocking for one in after.holds), "without a hold")
+        if action or (was and not now):
+            self._is_attended = action is not None
+        if before.weight and now and not was and not self._is_attended:
+            self._returns += 1
+            self._expect("10 flapping", self._returns == 1)
+        self._counts["10 returned"] += bool(before.weight and now and not was)
 
     def _check_policy(self, done: Reconciliation, weight: int) -> None:
         clearance = done.seen.clearance

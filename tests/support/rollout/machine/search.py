@@ -50,11 +50,15 @@ SEQUELS: list[list[Move]] = [
 ]
 """What follows an event. Without a pass, the operator sees several events at once."""
 _START, _PROCEED, _WAIT = ("start",), ("proceed",), ("wait",)
+_LAPSE = [("relabel", "tied"), _WAIT, ("relabel", "true"), _WAIT]
+"""Corrected labels cause a finding, and a second correction removes it."""
 SITUATIONS: list[tuple[str, list[Move]]] = [
     *((plan, [_START]) for plan in PLANS),
     *((plan, [_START, _PROCEED]) for plan in PLANS),
     ("guardrail", [_START, _PROCEED, _PROCEED]),
     ("guardrail", [_START, _PROCEED, ("relabel", "tied")]),
+    ("guardrail", [_START, _PROCEED, _PROCEED, *_LAPSE[:2]]),
+    ("guardrail", [_START, _PROCEED, _PROCEED, *_LAPSE, *_LAPSE]),
     ("unawaited objective", [_START, ("send_requests",), _WAIT]),
     ("trade-off", [_START, ("wait", 601)]),
     ("trade-off", [_START, _PROCEED, ("send_pairs", "trade-off")]),

@@ -337,3 +337,10 @@ def test_a_pending_verdict_names_its_holds(site):
     (hold,) = answer["holds"]
     assert (hold["kind"], hold["subjects"]) == ("Analysis", ["errors"])
     assert hold["remedy"] in answer["message"]
+
+
+@pytest.mark.parametrize(("concern", "is_harm"), [("Harm", True), ("FlagsMoved", False)])
+def test_harm_that_waits_for_a_user_needs_a_rollback(site, concern, is_harm):
+    site.start(BETTER, maxDuration="1h")
+    site.edit_status(holds=[{"kind": "Finding", "key": f"2/finding/recall/{concern}"}])
+    assert site.needs_rollback() == is_harm

@@ -75,17 +75,12 @@ def test_one_bad_day_pauses_until_later_days_clear_it():
     assert canary.label(*[0.8] * 20).outcome == "Healthy"
 
 
-@pytest.mark.parametrize(
-    ("verb", "outcome"),
-    [(None, "RolledBack"), (ActionVerb.PAUSE, "TradeOff"), (ActionVerb.ACCEPT, "Progressing")],
-)
-def test_a_loss_keeps_its_traffic_for_eight_days_unless_a_user_acts(verb, outcome):
+def test_a_loss_takes_the_traffic_until_a_user_accepts_it():
     canary = Canary("720h").label(0.9, 0.9, 0.9, 1.6)
-    assert canary.wait(7 * DAY).outcome == "TradeOff"
-    assert "rolled back after a pause of 8 days" in canary.status.holds[0].remedy
-    if verb:
-        canary.act(verb)
-    assert canary.wait(DAY + HOUR).outcome == outcome
+    assert (canary.wait(9 * DAY).outcome, canary.status.routing.weight) == ("TradeOff", 0)
+    assert "stable serves all requests" in canary.status.holds[0].remedy
+    canary.act(ActionVerb.ACCEPT)
+    assert (canary.outcome, canary.status.routing.weight) == ("Progressing", 50)
 
 
 @pytest.mark.parametrize(
@@ -95,14 +90,12 @@ def test_a_loss_keeps_its_traffic_for_eight_days_unless_a_user_acts(verb, outcom
         ({"approval": {"timeout": "1h", "onTimeout": "Pause"}}, "Unapproved"),
     ],
 )
-@pytest.mark.parametrize("is_accepted", [False, True])
-def test_a_loss_has_its_time_limit_at_a_step_that_waits_for_a_user(step, pause, is_accepted):
+def test_a_loss_takes_the_traffic_at_a_step_that_waits_for_a_user(step, pause):
     canary = Canary(then=[step]).label(*[0.9] * 10)
-    assert canary.outcome == pause
-    assert canary.label(1.6).wait(7 * DAY).outcome == "TradeOff"
-    if is_accepted:
-        canary.act(ActionVerb.ACCEPT)
-    assert canary.wait(DAY + HOUR).outcome == (pause if is_accepted else "RolledBack")
+    assert (canary.outcome, canary.status.routing.weight) == (pause, 50)
+    assert canary.label(1.6).status.routing.weight == 0
+    canary.act(ActionVerb.ACCEPT)
+    assert (canary.outcome, canary.status.routing.weight) == (pause, 50)
 
 
 def test_a_lasting_loss_is_not_reported_as_one_bad_day():

@@ -12,6 +12,7 @@ from sluice_core.message import get_code
 from sluice_core.phase import Outcome, Phase
 from sluice_core.signing.stage import StageOutcome
 from sluice_core.types import REGISTRY_PREFIX
+from sluice_judge.pair_evidence import Concern
 from sluice_kube.resources import Object
 
 from sluice_operator.controller.restore import parse_status
@@ -81,7 +82,7 @@ def _find_attempt(status: Status, version: str) -> Attempt | None:
 def _judge_status(status: Status, record: RunStatus, candidate: str, baseline: str) -> Answer:
     stable = status.stable.uri if status.stable else ""
     if status.candidate and _matches(candidate, status.candidate.uri):
-        ending = _judge_ending(status.retreat.cause) if status.retreat else None
+        ending = _judge_ending(status.retreat.cause) if status.retreat else _find_harm(status)
         return _check_baseline(baseline, stable) or ending or _report_wait("InProgress", status)
     attempt = _find_attempt(status, candidate)
     if attempt is None and status.waiting and _matches(candidate, status.waiting.revision.uri):
@@ -104,6 +105,12 @@ def _report_wait(reason: str, status: Status) -> Answer:
     holds = tuple(one for one in status.holds if one.blocking)
     text = " ".join(f"{one.message}. {one.remedy}." for one in holds)
     return Answer(reason, text or status.message, holds=holds)
+
+
+def _find_harm(status: Status) -> Answer | None:
+    """Report harm that only pauses, because only the other controller can move the traffic."""
+    holds = tuple(one for one in status.holds if one.key.endswith(f"/{Concern.HARM}"))
+    return Answer("GateHarm", holds[0].message, "Harm", holds) if holds else None
 
 
 def _judge_ending(cause: str) -> Answer:

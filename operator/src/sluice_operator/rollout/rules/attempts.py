@@ -186,6 +186,7 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         weight=0,
         mirror=0,
         peak_weight=0,
+        withholdings=0,
         pause=None,
         going_back=False,
         new_inputs=(),

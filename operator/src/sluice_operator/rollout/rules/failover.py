@@ -36,7 +36,8 @@ def fail_over_to_candidate(spec: Spec, status: Status, seen: Observation) -> Rul
     """While stable is unavailable, a candidate that already serves clients gets all traffic."""
     if status.phase not in {Phase.SHADOWING, Phase.PROGRESSING} or spec.suspend:
         return None
-    if status.preview or status.manual_pause or status.pause_reason in _BY_PEOPLE:
+    is_held = status.preview or status.manual_pause or status.is_withheld
+    if is_held or status.pause_reason in _BY_PEOPLE:
         return None
     assert status.stable is not None
     assert status.candidate is not None

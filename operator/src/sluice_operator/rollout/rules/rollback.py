@@ -128,7 +128,7 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
 def _find_rejections(spec: Spec, status: Status, judged: Revision, seen: Observation) -> str | None:
     """Detect rejections at 100% traffic. With no stable to compare with, only an outage counts."""
     outage, comparison = seen.serving.outages.get(judged.name), seen.comparison
-    has_all_traffic = status.phase is Phase.BAKING or status.weight == ALL_TRAFFIC
+    has_all_traffic = status.phase is Phase.BAKING or status.live_weight == ALL_TRAFFIC
     if not has_all_traffic or outage is None or outage.rejected <= outage.failed:
         return None
     if comparison is None or not comparison.may_reject_more:

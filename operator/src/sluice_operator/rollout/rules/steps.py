@@ -109,7 +109,7 @@ def wait_for_router(spec: Spec, status: Status, seen: Observation) -> RuleResult
     """A step starts only after the router reports the desired traffic."""
     if not status.on_trial:
         return None
-    if status.drift_since is None:
+    if status.drift_since is None and not status.is_withheld:
         return None
     if is_routing_stalled(spec, status, seen.serving, seen.now):
         error = seen.serving.error or seen.serving.route_error

@@ -1,11 +1,12 @@
 """The rule that holds a candidate while a gate has a concern that no user has accepted."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, message_to_dict
 from sluice_core.phase import Outcome, Phase
-from sluice_core.rules_version import HOLD_RULES, SEASON_RULES
+from sluice_core.rules_version import HOLD_RULES, PROOF_RULES, SEASON_RULES
 from sluice_core.types import Observation
 from sluice_judge.pair_evidence import Concern
 
@@ -13,23 +14,19 @@ from sluice_operator.rollout.concerns import (
     Concerns,
     find_open_gates,
 )
-from sluice_operator.rollout.findings import (
-    PERIOD_LOSS_LIMIT,
-    describe_findings,
-    find_findings,
-    has_loss_deadline,
-    is_catching_up,
-)
+from sluice_operator.rollout.findings import describe_findings, find_findings, is_catching_up
 from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, start_rollback, stay
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
 
+PERIOD_LOSS_LIMIT = timedelta(days=8)
+"""How long a canary served clients with an unaccepted loss before `PROOF_RULES`."""
 _REPLACED_PAUSES = frozenset({None, PauseReason.INCONCLUSIVE, PauseReason.UNPROVEN})
 
 
 def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
-    """A trade-off or a withdrawn Safe verdict pauses the rollout until it is gone or accepted."""
+    """A finding pauses the rollout, and stable serves all requests until it is gone or accepted."""
     reason = status.pause.reason if status.pause else None
     is_running = status.on_trial and status.phase is not Phase.PREPARING and not status.going_back
     keeps_pause = reason is PauseReason.STEP and seen.rules >= HOLD_RULES
@@ -51,7 +48,7 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
 def _has_loss_without_deadline(spec: Spec, status: Status, seen: Observation) -> bool:
     """Return whether a loss must replace the pause of a step, so that its time limit starts."""
     awaits_user = status.pause_reason in {PauseReason.STEP, PauseReason.UNAPPROVED}
-    is_serving = seen.rules >= SEASON_RULES and status.weight > 0
+    is_serving = SEASON_RULES <= seen.rules < PROOF_RULES and status.weight > 0
     return (
         awaits_user and is_serving and Concern.PERIOD_LOSS in find_findings(spec, status).values()
     )
@@ -61,9 +58,11 @@ def _find_overdue_loss(
     spec: Spec, status: Status, seen: Observation, concerns: Concerns
 ) -> Message | None:
     losses = {gate: one for gate, one in concerns.items() if one is Concern.PERIOD_LOSS}
-    is_late = status.pause and seen.now - status.pause.since >= PERIOD_LOSS_LIMIT
-    can_return = seen.rules >= HOLD_RULES and not status.stable_away
-    if not (losses and is_late and can_return and has_loss_deadline(spec, status)):
+    pause = status.pause if status.pause_reason in CONCERN_PAUSES else None
+    is_late = pause and seen.now - pause.since >= PERIOD_LOSS_LIMIT
+    can_return = HOLD_RULES <= seen.rules < PROOF_RULES and not status.stable_away
+    is_serving = status.weight > 0 and not (spec.is_external or status.manual_pause or spec.suspend)
+    if not (losses and is_late and can_return and is_serving):
         return None
     found = describe_findings(status, losses)
     text = f"A loss was not accepted within {PERIOD_LOSS_LIMIT.days} days: {found}"

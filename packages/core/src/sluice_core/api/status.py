@@ -82,6 +82,11 @@ class TrafficStatus(StatusModel):
 
     desired_weight: Percent = 0
     """Desired percentage of requests for the candidate."""
+    withheld_weight: Percent | None = None
+    """The percentage that the candidate gets back. Present while stable serves all requests
+    because of a finding."""
+    withholdings: Count = 0
+    """How often findings have taken the candidate's traffic away in this attempt."""
     observed_weight: Percent | None = None
     """Percentage of requests that the router sends to the candidate. Absent if unknown."""
     mirror_percent: Percent = 0

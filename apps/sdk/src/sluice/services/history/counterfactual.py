@@ -237,7 +237,7 @@ def changed_anything(replayed: ReplayedDecision) -> bool:
 
 
 def _rollout_state(status: Status) -> tuple[object, ...]:
-    return (status.phase, status.step, status.pause, status.weight, status.mirror)
+    return (status.phase, status.step, status.pause, status.live_weight, status.mirror)
 
 
 def find_counterfactuals(replayed: ReplayedDecision) -> Iterator[str]:

@@ -123,7 +123,7 @@ def explain_decision(record: ReplayedAttempt, decision: NumberedDecision) -> dic
         "code": get_code(status.message),
         "phase": _show(replayed, status.shown_phase),
         "step": status.step,
-        "weight": None if status.is_external else status.weight,
+        "weight": None if status.is_external else status.live_weight,
         "mirror": None if status.is_external else status.mirror,
         "rule": asdict(rule),
         "gates": [_gate_to_dict(record, *asked) for asked in list_questions(replayed)],
@@ -274,7 +274,7 @@ def _show(replayed: ReplayedDecision, word: str) -> str:
 
 def _describe_rule(replayed: ReplayedDecision) -> Iterator[str]:
     status, rule = replayed.decision.status, find_deciding_rule(replayed)
-    yield f"  now {status.shown_phase}, weight {status.weight}, mirror {status.mirror}"
+    yield f"  now {status.shown_phase}, weight {status.live_weight}, mirror {status.mirror}"
     yield f"  rule '{rule.title}': {rule.sentence}"
 
 

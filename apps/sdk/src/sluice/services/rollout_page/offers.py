@@ -265,12 +265,13 @@ def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model:
         return _describe_next_step(spec, status, model)
     if verb is ActionVerb.ACCEPT and status.follow_up and not status.on_trial:
         return f"{model} stays stable, and later labels no longer count for its promotion."
+    back = f" It gets {status.weight}% of the traffic back." if status.is_withheld else ""
     restored = _name(status.previous or find_previous_stable(status))
     return {
         ActionVerb.ACCEPT: f"These findings no longer stop the rollout of {model}. It still has to"
-        " pass the remaining steps and the other gates.",
-        ActionVerb.PAUSE: f"{model} keeps its {status.weight}% of the traffic until you resume the"
-        " rollout. Proven harm still rolls it back.",
+        f" pass the remaining steps and the other gates.{back}",
+        ActionVerb.PAUSE: f"{model} keeps its {status.live_weight}% of the traffic until you resume"
+        " the rollout. Proven harm still rolls it back.",
         ActionVerb.RESUME: f"The rollout of {model} continues where it paused. It pauses again if"
         " the cause remains.",
         ActionVerb.PROMOTE_FULL: f"{model} receives all traffic and replaces {stable}, without the"

@@ -244,7 +244,9 @@ def _describe_activity(snapshot: Snapshot) -> str:
     weight = status["traffic"]["desiredWeight"]
     testing = f"is being tested on {weight}% of the traffic" if weight else "has no traffic yet"
     activity = wait.describe() or _ACTIVITIES.get(phase, testing)
-    return f"{candidate} {activity}."
+    is_withheld = "withheldWeight" in status["traffic"] and not status.get("stableAway")
+    note = f" {_name(status['stable'])} serves all requests meanwhile." if is_withheld else ""
+    return f"{candidate} {activity}.{note}"
 
 
 def _describe_ending(
