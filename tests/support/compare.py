@@ -23,3 +23,12 @@ def build_rows(count: int = 5_600) -> pd.DataFrame:
         rows[name] = (seen > 0).astype(int)
         rows[f"p_{name}"], rows[f"a_{name}"] = 1 / (1 + np.exp(-seen)), 100 + 5 * seen
     return rows
+
+
+def build_topics(count: int = 6_000) -> pd.DataFrame:
+    """Return three named classes, on which `new` is about 5 points less accurate than `old`."""
+    rng, names = np.random.default_rng(4), np.array(["arts", "news", "sport"])
+    truth = rng.integers(0, 3, count)
+    old = (truth + (rng.random(count) < 0.12)) % 3
+    new = np.where(rng.random(count) < 0.06, (truth + 2) % 3, old)
+    return pd.DataFrame({"y": names[truth], "old": names[old], "new": names[new]})

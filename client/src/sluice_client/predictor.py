@@ -232,8 +232,7 @@ class Predictor(_Base[httpx.Client]):
             shared: Whether the label also judges other deployments that use this request ID.
 
         Raises:
-            InvalidInputError: The label is not a class of the model, or conflicts with an earlier
-                label.
+            InvalidInputError: The label has the wrong type, or conflicts with an earlier label.
         """
         return self._run(self._label(request, label, row, correct, shared))
 

@@ -55,7 +55,7 @@ def test_a_label_is_parsed_for_each_revision_as_in_its_training(ledger):
 def test_a_label_that_no_model_can_predict_is_rejected_and_the_rest_are_stored(ledger):
     declare(ledger, "0", "1")
     ledger.append_predictions([answered(f"r{n}") for n in range(4)])
-    labels = [truth("r0"), truth("r1", "left"), truth("", "1"), truth("r2", "2"), truth("r3")]
+    labels = [truth("r0"), truth("r1", "left"), truth("", "1"), truth("r2", "NULL"), truth("r3")]
     with pytest.raises(RefusedError) as error:
         ledger.append_labels(labels)
     assert error.value.code == "InvalidLabel"

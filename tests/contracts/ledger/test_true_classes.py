@@ -64,11 +64,18 @@ def test_classes_that_no_model_has_can_be_declared_and_stay_distinct(ledger):
     assert (taken.new, taken.known, taken.contradicting) == (1, 1, 1)
 
 
-def test_typos_numbers_other_spellings_and_classes_of_other_deployments_are_rejected(ledger):
+def test_numbers_and_missing_values_among_named_classes_are_rejected(ledger):
     declare(ledger, STABLE, "no", "yes")
     declare(ledger, "churn-regression")
     declare(ledger, "churn-numeric", "0", "1")
-    declare(ledger, "pumps-a", "fault", deployment="pumps")
     ledger.append_predictions([answered("r", said="no")])
-    taken = ledger.take_labels(truth("r", one) for one in ("yse", "12.5", "1", "fault"))
+    taken = ledger.take_labels(truth("r", one) for one in ("12.5", "2", "\\N", "pending"))
     assert [one.code for one in taken.refused] == ["InvalidLabel"] * 4
+
+
+def test_a_new_class_is_stored_as_an_error_and_reported(ledger):
+    declare(ledger, STABLE, "ok", "worn")
+    ledger.append_predictions([answered("r", said="ok")])
+    taken = ledger.take_labels([truth("r", "fault")])
+    assert (taken.new, taken.unpredicted) == (1, ("fault",))
+    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 1

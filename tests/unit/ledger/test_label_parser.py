@@ -115,7 +115,8 @@ def test_a_rejection_lists_the_classes_up_to_a_limit():
 def test_a_class_of_either_revision_is_a_valid_label():
     later = LabelParser(("0", "1", "2"), are_texts=False)
     assert refusal_reason("2", [TRUTHS, later]) == ""
-    assert_message(refusal_reason("3", [TRUTHS, later]), "'3'", "0, 1, 2")
+    assert refusal_reason("3", [TRUTHS, later]) == ""
+    assert_message(refusal_reason("left", [TRUTHS, later]), "'left'", "0, 1, 2")
 
 
 def test_no_label_is_rejected_for_a_prediction_with_unknown_classes():

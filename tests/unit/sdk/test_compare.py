@@ -290,7 +290,7 @@ def test_assumptions_are_noted(options, note):
         ({"candidate": ROWS.new[::-1]}, "different order"),
         ({"candidate": np.ones((len(ROWS), 2))}, "predict_proba"),
         ({"label": ROWS.y.where(ROWS.y == 1)}, "every label"),
-        ({"label": with_cell("y", "?")}, "position 7: '?'"),
+        ({"label": with_cell("y", "maybe")}, "position 7: 'maybe'"),
         ({"candidate": ROWS.new.map({0: "stay", 1: "churn"})}, "not a class of the labels"),
         ({"candidate": ROWS.new + 1}, "'2' in column 'candidate'"),
         ({"candidate": "p_new"}, "'p_new' holds scores"),

@@ -1,12 +1,13 @@
 """Reads the labels of a backtest as the classes or numbers that the models predict."""
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_ledger.label_parser import parse_number, parse_truth_value
+from sluice_judge.pairs.rows import UNKNOWN_CLASS, is_comparable
+from sluice_ledger.label_parser import LabelParser, are_codes
 from sluice_package.portable.problems import format_names
 from sluice_package.schema import Column, ColumnType
 
@@ -15,6 +16,8 @@ from sluice_components.cell_hashes import Mask
 from sluice_components.predict.model_rows import ModelRows
 from sluice_components.table.convert import Converted
 
+_BINARY = 2
+"""A third label beside two classes may mean "undecided", so it counts as missing."""
 ReadColumn = Callable[[str, ColumnType], Converted]
 
 
@@ -26,6 +29,11 @@ class Labels(NamedTuple):
     invalid: Mask
     expected: str
     """What a valid label is, with an invalid example unless the column is personal."""
+
+    @property
+    def unknown(self) -> Mask:
+        """The labels of a class that none of the models has."""
+        return self.known & ~is_comparable(self.values)
 
 
 def list_label_columns(models: Sequence[ModelRows]) -> list[str]:
@@ -53,7 +61,7 @@ def read_labels(name: str, models: Sequence[ModelRows], read: ReadColumn) -> Lab
         return _read_classes(read(name, ColumnType.STRING), classes, column)
     if name != target.column:
         labels = _read_classes(read(name, ColumnType.STRING), classes, column)
-        if name == target.name or not labels.invalid.any():
+        if name == target.name or not (labels.invalid | labels.unknown).any():
             return labels
     numbers, known, invalid, expected = _read_numbers(read(name, ColumnType.FLOAT), column)
     texts = np.array(["0", "1", ""], dtype=object)[np.where(known, numbers > target.above, 2)]
@@ -71,35 +79,19 @@ def _read_numbers(cells: Converted, column: Column) -> Labels:
 
 
 def _read_classes(cells: Converted, classes: Sequence[str], column: Column) -> Labels:
+    def spell(text: str) -> str:
+        is_class = len(classes) > _BINARY and parser.may_be_class(text)
+        return parser.find_class(text) or UNKNOWN_CLASS * is_class
+
     texts = pc.coalesce(cells.values, cells.unreadable, "")
-    spellings, names = texts.unique(), _index_classes(classes)
-    found = [
-        next((names[key] for key in _list_keys(text) if key in names), "")
-        for text in spellings.to_pylist()
-    ]
-    values = np.array(found, dtype=object)[np.asarray(pc.index_in(texts, spellings))]
+    spellings, parser = texts.unique(), LabelParser(tuple(classes), are_texts=are_codes(classes))
+    names, places = spellings.to_pylist(), np.asarray(pc.index_in(texts, spellings))
+    values = np.array(list(map(spell, names)), dtype=object)[places]
     known = values != ""
     invalid = ~known & np.asarray(pc.not_equal(texts, ""))
-    expected = f"one of {format_names(classes)}" + _quote(texts.filter(invalid), column)
+    is_odd = invalid if invalid.any() else values == UNKNOWN_CLASS
+    expected = f"one of {format_names(classes)}" + _quote(texts.filter(is_odd), column)
     return Labels(values, known, invalid, expected)
-
-
-def _list_keys(text: str) -> list[object]:
-    """Return what a label is compared by, from the strictest to the most lenient."""
-    number = parse_number(text)
-    number = parse_truth_value(text) if number is None else number
-    return [text, (text.strip().casefold(),), *([] if number is None else [number])]
-
-
-def _index_classes(classes: Collection[str]) -> dict[object, str]:
-    """Return the class for each key, or an empty text if several classes have it."""
-    names = dict[object, str]()
-    is_binary = {parse_truth_value(name) for name in classes} == {0, 1}
-    for name in classes:
-        has_number = is_binary or parse_number(name) is not None
-        for key in _list_keys(name)[: 3 if has_number else 2]:
-            names[key] = "" if key in names else name
-    return names
 
 
 def _quote(invalid: pa.ChunkedArray, column: Column) -> str:

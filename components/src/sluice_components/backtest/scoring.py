@@ -258,7 +258,7 @@ class _Backtest:
             problem = f"{self.rows.title}: there is no label column {names[0]!r}"
             raise SourceError(problem, hint=hint, code="UnknownColumn")
         labels = read_labels(name, self._pair, self._read_column)
-        if labels.invalid.any() and not labels.known.any():
+        if (labels.invalid | labels.known).any() and (labels.known == labels.unknown).all():
             problem = f"{self.rows.title}: no label in {name!r} is {labels.expected}"
             raise TargetError(problem, hint="correct them, or " + hint, code="EmptyTarget")
         return labels

@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_judge.pairs.rows import UNKNOWN_CLASS
 from sluice_judge.table_warnings import (
     Misfit,
     check_approved_only,
@@ -17,6 +18,7 @@ from sluice_judge.table_warnings import (
     find_misfits,
 )
 from sluice_judge.tables import PairTable
+from sluice_ledger.label_parser import describe_renamed
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import read_objective
 from sluice_package.variation import DAY, HOUR
@@ -194,9 +196,9 @@ class RowSelection:
     def build(self, title: str, models: Sequence[ModelRows], labels: Labels) -> ScoredRows:
         """Return the kept rows, given the candidate, stable and any anchor."""
         kept = self.kept
-        self._check_labels(labels)
         self._check_class_shares(labels.values[kept & labels.known], models[1])  # noqa: PD011 - not pandas
         candidate, stable, *anchors = (model.select_scores(kept) for model in models)
+        self._check_labels(labels, stable.predictions)
         anchor = None
         if anchors:
             pairs = zip(anchors[0], stable, strict=True)
@@ -273,7 +275,14 @@ class RowSelection:
         )
         return min(known, default=np.inf)
 
-    def _check_labels(self, labels: Labels) -> None:
+    def _check_labels(self, labels: Labels, predictions: Values) -> None:
+        if count := int(labels.unknown[self.kept].sum()):
+            text = f"The label of {format_count(count, 'row')} is not {labels.expected}"
+            pairs = Counter(zip(predictions.tolist(), labels.values[self.kept], strict=True))  # noqa: PD011 - not pandas
+            if problem := describe_renamed(pairs, {UNKNOWN_CLASS}):
+                self.prevent_verdict(f"{text}, and {problem}. Correct these labels.")
+            else:
+                self.notes.append(f"{text}. The gates leave out these errors of both models.")
         if count := int(labels.invalid[self.kept].sum()):
             text = (
                 f"The label of {format_count(count, 'row')} is not {labels.expected}, and counts"

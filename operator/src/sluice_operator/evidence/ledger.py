@@ -58,6 +58,7 @@ from sluice_operator.evidence.ledger_segments import (
     split_pairs,
 )
 from sluice_operator.evidence.stable_fit import StableFits
+from sluice_operator.evidence.unknown_classes import read_errors
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
 
@@ -134,11 +135,12 @@ def count_accuracy(ledger: Ledger, name: str, question: GateQuery) -> Window:
 def count_matured_accuracy(ledger: Ledger, name: str, question: GateQuery) -> Window:
     """Count the labelled and wrong predictions among the mature ones, with label coverage."""
     stable, candidate, cursor = _count_matured(ledger, name, question)
+    old, new = _maturity_queries(ledger, name, question)
     return Window(
         gate=question.gate,
         cursor=cursor,
-        stable=Arm(total=stable.total.labelled, bad=stable.total.wrong),
-        candidate=Arm(total=candidate.total.labelled, bad=candidate.total.wrong),
+        stable=read_errors(ledger, old, stable, question),
+        candidate=read_errors(ledger, new, candidate, question),
         coverage=(_to_cohort(stable.total), _to_cohort(candidate.total)),
         segments=split_cohorts(stable, candidate, question),
     )

@@ -10,10 +10,10 @@ import numpy as np
 from sluice_base.tags import name_weight_tag
 from sluice_core.api.scalars import format_with_days
 from sluice_core.errors import SpecError
-from sluice_core.tally import ReviewRows
+from sluice_core.tally import ReviewRows, TallyQuery
 from sluice_core.types import GateQuery, Window
 from sluice_judge.pairs.reader import read_window
-from sluice_judge.pairs.rows import PairPage, Values
+from sluice_judge.pairs.rows import UNKNOWN_CLASS, PairPage, Values
 from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
@@ -24,6 +24,7 @@ from sluice_ledger.rollout_reviews import name_sample
 from sluice_ledger.score import parse_score
 from sluice_ledger.ticks import TICK_SECONDS
 
+from sluice_operator.evidence.unknown_classes import refuse_renamed
 from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 
 
@@ -31,7 +32,7 @@ class PairLog:
     """The pair log in one pass. Gates at the same position share its pages."""
 
     def __init__(self) -> None:
-        self._pages: dict[tuple[PairLogQuery, bool], tuple[PairPage, PairLogPage]] = {}
+        self._pages: dict[tuple[PairLogQuery, bool, bool], tuple[PairPage, PairLogPage]] = {}
         self._last: int | None = None
         self._reviewed: dict[ReviewedPairsQuery, dict[str, PairLogPage]] = {}
 
@@ -42,7 +43,7 @@ class PairLog:
             SpecError: The gate does not fit the models or the ledger's retention period.
         """
         assert question.tally
-        is_numeric, positive = question.tally.is_numeric, question.tally.positive or ""
+        tally, positive = question.tally, question.tally.positive or ""
         if question.stable.endswith(ANCHOR_REVISION):
             _check_anchor(ledger, name, question.candidate)
         marks: dict[int, str] = {}
@@ -57,10 +58,7 @@ class PairLog:
                 since=since,
                 columns=(weight,) if weight else question.by,
             )
-            if (key := (query, is_numeric)) not in self._pages:
-                found = ledger.query(query)
-                self._pages[key] = _to_arrays(found, is_numeric), found
-            page, found = self._pages[key]
+            page, found = self._read_page(ledger, query, question)
             _check_retention(question.maturity, found.retention_seconds)
             marks.update(zip((cursor, found.cursor), found.marks, strict=True))
             if weight:
@@ -80,11 +78,23 @@ class PairLog:
                 with suppress(OutdatedServiceError):
                     self._reviewed[query] = ledger.query(query).samples
             found = self._reviewed[query].get(name_sample(question.stable, rows, positive))
-            return _to_arrays(found, is_numeric) if found else None
+            return _to_arrays(found, tally) if found else None
 
         if self._last is None:
             self._last = ledger.last_arrival()
         return read_window(read_page, self._last, question, marks.__getitem__, read_drawn)
+
+    def _read_page(
+        self, ledger: Ledger, query: PairLogQuery, question: GateQuery
+    ) -> tuple[PairPage, PairLogPage]:
+        tally = question.tally
+        assert tally
+        if (key := (query, tally.is_numeric, tally.is_multiclass)) not in self._pages:
+            found = ledger.query(query)
+            if found.unknown_classes:
+                refuse_renamed(ledger, query.deployment, question)
+            self._pages[key] = _to_arrays(found, tally), found
+        return self._pages[key]
 
 
 def _check_anchor(ledger: Ledger, name: str, candidate: str) -> None:
@@ -94,8 +104,14 @@ def _check_anchor(ledger: Ledger, name: str, candidate: str) -> None:
             raise SpecError(str(problem), code="UnusableAnchor")
 
 
-def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:
-    convert = _to_numbers if is_numeric else _to_texts
+def _to_arrays(page: PairLogPage, query: TallyQuery) -> PairPage:
+    """A third label beside two classes may mean "undecided", so it counts as missing."""
+
+    def mark_unknown(labels: Sequence[str | None]) -> Sequence[str | None]:
+        mark = UNKNOWN_CLASS if query.is_multiclass else None
+        return [mark if one in unknown else one for one in labels] if unknown else labels
+
+    convert, unknown = _to_numbers if query.is_numeric else _to_texts, set(page.unknown_classes)
     return PairPage(
         cursor=page.cursor,
         has_more=page.has_more,
@@ -105,8 +121,8 @@ def _to_arrays(page: PairLogPage, is_numeric: bool) -> PairPage:
         is_new=np.array(page.is_new, dtype=bool),
         predictions=np.stack((convert(page.stable), convert(page.candidate))),
         confidences=np.array((page.stable_confidences, page.candidate_confidences), dtype=float),
-        previous_labels=convert(page.previous_labels),
-        labels=convert(page.labels),
+        previous_labels=convert(mark_unknown(page.previous_labels)),
+        labels=convert(mark_unknown(page.labels)),
         segments={column: _to_texts(names) for column, names in page.segments.items()},
         users=np.array(page.users, dtype=np.intp) if any(page.users) else None,
     )

@@ -80,13 +80,11 @@ class BatchResult:
     """The first conflicting records."""
     unpredicted: tuple[str, ...] = ()
     """The first new labels that match no revision that predicted their row. This happens if a
-    revision lacks a class of the deployment, or has not declared its classes and has not predicted
-    the value recently. These labels count as errors.
+    revision lacks the class, or has not declared its classes and has not predicted the value
+    recently. These labels count as errors.
     """
     refused: tuple[Refusal, ...] = ()
-    """Rejected labels: no revision of the deployment can produce them, or a required prediction is
-    missing.
-    """
+    """Rejected labels: they are of the wrong type, or a required prediction is missing."""
     retention_days: int = 0
     """The retention period, if unmatched records may refer to predictions that have expired."""
 

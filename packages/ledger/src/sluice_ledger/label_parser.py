@@ -1,25 +1,27 @@
-"""Parses labels the same way that training parsed the model's target column.
+"""Reads labels and predictions as classes or numbers, for every command and every gate.
 
 The rules apply in this order:
 
 1. A label that is spelled like a class is that class.
-2. If the classes are numbers or booleans, the label is parsed as a number: `1`, `1.0`, ` 1` and
-   `1,0` are the same class. If the only classes are 0 and 1, it may also be a boolean such as
-   `True` or `yes`. A comma is a decimal comma. `1,234` is rejected because it is ambiguous.
-3. If the classes are strings, only surrounding whitespace is ignored.
-4. For a regression, a label is any finite number.
+2. Case, surrounding whitespace and the Unicode form are ignored, unless they tell classes apart.
+3. A number matches an equal class: `1`, `1.0` and `1,0` are the same. `1,234` is ambiguous. Among
+   classes that are strings, only whole numbers match like this, because `1.1` and `1.10` are codes.
+4. If the classes are true and false in any spelling, every spelling of a boolean matches.
+5. For a regression, a label is any finite number.
 
-A class of another revision of the deployment is a valid label too, and counts as an error.
+Any other label is of an unknown class, and counts as an error. See `LabelParser.may_be_class`.
 
 The model server declares a revision's classes (`Target`). For a revision without a declaration, the
 prediction decides: a number is compared by rule 2, and anything else by rule 3.
 """
 
 import re
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
-from functools import lru_cache
+from functools import lru_cache, partial
 from math import isfinite
+from unicodedata import normalize
 
 from sluice_ledger.records import Target, canonical_text
 
@@ -34,6 +36,10 @@ FALSE = SAVED_FALSE | {"f", "no", "n", "nein", "0"}
 _NUMBER = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]{1,6})?")
 _COMMA = re.compile(r"([-+]?[0-9]+),([0-9]+)")
 _THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2},[0-9]{3}")
+_NO_VALUE = re.compile(
+    r"\\N|#?N/?A|<NA>|NaN|NaT|\(?null\)?|None|nil|pending|unlabell?ed|tbd|[-?.\s]*", re.IGNORECASE
+)
+_MIN_RENAMED = 5
 _SHOWN = 20
 """Maximum number of classes listed in a message."""
 
@@ -61,44 +67,74 @@ def parse_truth_value(text: str) -> Decimal | None:
     return Decimal(0) if word in FALSE else None
 
 
+def is_missing_marker(text: str) -> bool:
+    """Return whether databases and spreadsheets write this for a missing value, such as `NULL`."""
+    return _NO_VALUE.fullmatch(text.strip()) is not None
+
+
+def fold_class(text: str, *, are_texts: bool = False, are_truths: bool = False) -> Decimal | str:
+    """Return what all spellings of a class have in common."""
+    number = parse_number(text)
+    if number is None and are_truths:
+        number = parse_truth_value(text)
+    if number is None or (are_texts and number != number.to_integral_value()):
+        return normalize("NFC", text.strip()).casefold()
+    return number
+
+
+def denote_truths(classes: Iterable[str]) -> bool:
+    """Return whether there are classes, and all of them are spellings of true or false."""
+    keys = {fold_class(one, are_truths=True) for one in classes}
+    return bool(keys) and keys <= {0, 1}
+
+
+def are_codes(classes: Collection[str]) -> bool:
+    """Return whether classes must be strings: words, or equal numbers such as `1.1` and `1.10`."""
+    numbers = set(map(parse_number, classes))
+    return None in numbers or len(numbers) < len(classes)
+
+
 class LabelParser:
     """Parses the labels of one revision."""
 
     def __init__(self, classes: tuple[str, ...], *, are_texts: bool) -> None:
         """See `Target` for the arguments."""
         self.classes = classes
-        self._are_texts = are_texts
         self._named = {text.strip(): text for text in reversed(classes)}
         self._named |= {text: text for text in classes}
-        numbers = () if are_texts else ((parse_number(text), text) for text in classes)
-        self._numbers = {number: text for number, text in numbers if number is not None}
-        self._are_truths = bool(classes) and not are_texts and set(classes) <= {"0", "1"}
+        self._fold = partial(fold_class, are_texts=are_texts, are_truths=denote_truths(classes))
+        self._folded: dict[Decimal | str, str | None] = {}
+        for text in classes:
+            key = self._fold(text)
+            self._folded[key] = None if key in self._folded else text
+        self._kinds = set(map(_is_number, classes))
 
     def find_class(self, label: str) -> str | None:
         """Return the class that a label denotes, spelled as in predictions, or None."""
         if label in self._named:
             return self._named[label]
-        if (named := self._named.get(label.strip())) is not None:
-            return named
-        number = parse_number(label)
-        if number is None and self._are_truths:
-            number = parse_truth_value(label)
-        if number is None:
-            return None
         if self.classes:
-            return self._numbers.get(number)
-        return str(number) if isfinite(float(number)) else None
+            return self._named.get(label.strip(), self._folded.get(self._fold(label)))
+        number = parse_number(label)
+        return str(number) if number is not None and isfinite(float(number)) else None
+
+    def may_be_class(self, label: str) -> bool:
+        """Return whether a label is valid, if only as a class that this revision does not know.
+
+        A word among numbered classes, or a number among named ones, is another coding instead.
+        """
+        if self.find_class(label) is not None:
+            return True
+        return _is_number(label) in self._kinds and not is_missing_marker(label)
 
     def spell(self, label: str) -> str:
         """Return the class that a label denotes, even if this revision lacks it."""
         if (known := self.find_class(label)) is not None:
             return known
-        number = parse_number(label)
-        number = parse_truth_value(label) if number is None else number
-        if self._are_texts or number is None or number in self._numbers:
+        if isinstance(key := self._fold(label), str) or key in self._folded:
             return label.strip()
-        text = canonical_text(float(number))
-        return text if Decimal(text) == number else label.strip()
+        text = canonical_text(float(key))
+        return text if Decimal(text) == key else label.strip()
 
     def is_right(self, prediction: str, label: str) -> bool:
         """Return whether the label matches the prediction."""
@@ -179,13 +215,13 @@ def labels_agree(one: str, other: str, parsers: Iterable[LabelParser | None]) ->
 def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
     """Return why a label is invalid for every prediction of a row, or an empty string.
 
-    A class that only one revision has is a valid label. The other revisions count as wrong.
+    A revision that does not know the label's class counts as wrong.
     """
     asked = list(parsers)
     if not asked:
         return ""
     for one in asked:  # faster than `any`, and this runs for each label
-        if one is None or one.find_class(label) is not None:
+        if one is None or one.may_be_class(label):
             return ""
     classes = tuple(dict.fromkeys(text for one in asked if one for text in one.classes))
     if not classes:
@@ -193,6 +229,33 @@ def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
     return (
         f"label {label!r} is not a class of the model; its classes are {_format_classes(classes)}"
     )
+
+
+def is_unknown_class(label: str, parsers: Iterable[LabelParser | None]) -> bool:
+    """Return whether all these revisions are classifiers that lack the label's class.
+
+    Such a label is an error of each, so a comparison that counted it would shrink their difference.
+    """
+    return all(one and one.classes and one.find_class(label) is None for one in parsers)
+
+
+def describe_renamed(pairs: Mapping[tuple[str, str], int], unknown: Collection[str]) -> str:
+    """Describe an unknown class that seems to be another name for a known one, or return "".
+
+    Leaving out its rows would hide a loss on that class. `pairs` has the number of rows for each
+    prediction and label.
+    """
+    labels = Counter[str]()
+    for (_, label), rows in pairs.items():
+        labels[label] += rows
+    for (prediction, label), rows in sorted(pairs.items()):
+        is_usual = label in unknown and rows >= _MIN_RENAMED and 2 * rows > labels[label]
+        if is_usual and _MIN_RENAMED * labels[prediction] < rows:
+            return (
+                f"the label {label!r} seems to be another name for the class {prediction!r}, which"
+                " is its usual prediction and has almost no labels"
+            )
+    return ""
 
 
 def is_lacked_class(

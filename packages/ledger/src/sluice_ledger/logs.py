@@ -9,7 +9,7 @@ from typing import Self
 
 from pydantic import BaseModel
 
-from sluice_ledger.label_parser import parse_number, parser_for
+from sluice_ledger.label_parser import are_codes, parser_for
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Target
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
@@ -51,9 +51,8 @@ class LoggedVersion(BaseModel, frozen=True):
         names = tuple(re.sub(r"^(-?\d+)\.0+$", r"\1", one) for one in classes)
         if sorted(map(str.lower, classes)) == sorted(_TRUTHS):
             names = tuple(_TRUTHS[one.lower()] for one in classes)
-        are_texts = any(parse_number(one) is None for one in names)
         target = Target(
-            deployment=deployment, revision=revision, classes=names, are_texts=are_texts
+            deployment=deployment, revision=revision, classes=names, are_texts=are_codes(names)
         )
         if len(names) != len(_TRUTHS):
             return cls(target=target)

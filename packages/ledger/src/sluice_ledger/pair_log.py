@@ -35,6 +35,8 @@ class PairLogPage:
     """The label before the change. None unless the change is a correction."""
     labels: tuple[str | None, ...] = ()
     """The label after the change, spelled like the predictions."""
+    unknown_classes: tuple[str, ...] = ()
+    """The labels in this page that are a class of neither revision."""
     users: tuple[int, ...] = ()
     """The bucket of the mirrored request's user from 1, or 0 without a user."""
     segments: dict[str, tuple[str | None, ...]] = field(default_factory=dict)

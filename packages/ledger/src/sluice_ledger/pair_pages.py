@@ -97,4 +97,6 @@ def _normalize(fields: dict[str, list[Any]], spelling: PairSpelling) -> dict[str
         "previous_labels": map(spell_label, *both, fields["previous_labels"]),
         "labels": map(spell_label, *both, fields["labels"]),
     }
-    return {name: tuple(column) for name, column in spelled.items()}
+    columns = {name: tuple(column) for name, column in spelled.items()}
+    unknown = filter(spelling.is_unknown, {*columns["previous_labels"], *columns["labels"]})
+    return columns | {"unknown_classes": tuple(sorted(unknown))}

@@ -1,6 +1,12 @@
 """Gives the predictions of two revisions and their labels one spelling for each class."""
 
-from sluice_ledger.label_parser import LabelParser, is_right, spell_label, texts_match
+from sluice_ledger.label_parser import (
+    LabelParser,
+    is_right,
+    is_unknown_class,
+    spell_label,
+    texts_match,
+)
 
 
 class PairSpelling:
@@ -17,6 +23,10 @@ class PairSpelling:
         if self._has_classes:
             return self._renamed.get(candidate, candidate)
         return stable if texts_match(stable, candidate) else candidate
+
+    def is_unknown(self, label: str | None) -> bool:
+        """Return whether a label is of a class that neither revision has."""
+        return label is not None and is_unknown_class(label, (self._stable, self._candidate))
 
     def spell_label(self, stable: str, candidate: str, label: str | None) -> str | None:
         """Return a row's label, given both predictions as they were recorded."""

@@ -42,6 +42,7 @@ from sluice_ledger.records import (
     ScoreDeciles,
     WorthOutcomes,
 )
+from sluice_ledger.renamed import RenamedClass, read_renamed
 from sluice_ledger.rollout_reviews import (
     ReviewedPairs,
     RolloutQueue,
@@ -411,6 +412,32 @@ class CohortClassQuery(OfCohort[CohortOutcomes], name="cohort-class"):
             cursor=self._find_cursor(snapshot),
             users=found.users,
         )
+
+
+@dataclass(frozen=True, kw_only=True)
+class CohortUnknownQuery(OfCohort[CohortOutcomes], name="cohort-unknown"):
+    """Count only the mature predictions whose true class neither of two revisions has."""
+
+    other: Name
+    until: Cursor
+    """The last tick to count, which an earlier query about the same cohort has returned."""
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> CohortOutcomes:
+        count = sums.count_unknown(snapshot, self._build_values(snapshot) | {"horizon": self.until})
+        return CohortOutcomes(matured=count, labelled=count, wrong=count, cursor=self.until)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RenamedClassQuery(Query[RenamedClass], name="renamed-class"):
+    """Find a label that neither revision knows, and that seems to mean one of stable's classes."""
+
+    stable: Name
+    candidate: Name
+
+    @override
+    def evaluate(self, snapshot: Snapshot) -> RenamedClass:
+        return read_renamed(snapshot, self.to_dict())
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -147,6 +147,8 @@ def read_reviewed_pairs(snapshot: Snapshot, values: Values) -> ReviewedPairs:
         spelling, count = find_spelling(snapshot, values), len(pairs)
         stable, candidate = zip(*(one.predictions for one in pairs), strict=True)
         keys = {one: build_segment_key(values["candidate"], one) for one in values["columns"]}
+        # A sample cannot show the share of unknown classes, so such rows count as skipped.
+        labels = [None if spelling.is_unknown(one) else one for one in labels]
         pages[name] = PairLogPage(
             cursor=0,
             has_more=False,

@@ -8,11 +8,28 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from math import isfinite
+from typing import Any, Final
 
 MAX_SCORES = 10_000
 """Number of latest predictions used for deciles. PostgreSQL includes all of the oldest commit."""
 MAX_EDGES = 32
 """Maximum number of bin edges per query."""
+TINY: Final = 1e-9
+"""A smaller probability would lose most of its digits in `1 - p`."""
+
+
+def spread_tiny(share: Any) -> Any:
+    """Map probabilities below `TINY` to larger ones below it, whose complements keep their order.
+
+    A confidence is the probability of the predicted class. Without this, all scores below 1e-16
+    would tie at a confidence of 1, and hide a loss of ranking. `share` is a number or an array.
+    """
+    return TINY * (share / TINY) ** (1 / 64)
+
+
+def complement(share: float) -> float:
+    """Return the confidence in one of two classes, given the probability of the other."""
+    return 1 - (spread_tiny(share) if 0 < share < TINY else share)
 
 
 def parse_score(value: str | float | None) -> float | None:

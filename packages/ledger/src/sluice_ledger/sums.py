@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, TypeVar
 
-from sluice_ledger.label_parser import LabelParser, labels_agree, parser_for
+from sluice_ledger.label_parser import LabelParser, is_unknown_class, labels_agree, parser_for
 from sluice_ledger.records import ErrorSums, PairedErrorSums, Target
 from sluice_ledger.segments import CohortCounts, PairedCounts, build_segment_key
 from sluice_ledger.snapshot import OF_REVISION, OWNED, Rows, Snapshot, StoredErrors, Values
@@ -111,6 +111,13 @@ def sum_cohort_class(snapshot: Snapshot, values: Values) -> tuple[int, int]:
         one for one in snapshot.select(_CLASSES, values) if labels_agree(one[0], label, parsers)
     ]
     return sum(int(one[1]) for one in rows), sum(int(one[2]) for one in rows)
+
+
+def count_unknown(snapshot: Snapshot, values: Values) -> int:
+    """Return how many mature predictions have a true class that `revision` and `other` lack."""
+    parsers = [find_parser(snapshot, values, values[one]) for one in ("revision", "other")]
+    rows = snapshot.select(_CLASSES, values)
+    return sum(int(count) for label, count, _ in rows if is_unknown_class(label, parsers))
 
 
 def sum_pair_segments(

@@ -108,8 +108,9 @@ def label(  # noqa: PLR0913 - one argument for each option
 
     Labels are parsed like the model's target column: `yes`, `True`, `1.0` and `1` are the same
     class if they were in training. If a line cannot be parsed, the whole file is rejected. If a
-    label is not a class of any revision, only that label is rejected and reported. The exit code is
-    then 1. An incremental import also rejects only the lines that it cannot parse.
+    label has the wrong type, only that label is rejected and reported. The exit code is then 1.
+    An incremental import also rejects only the lines that it cannot parse. A class that a model
+    lacks counts as its error.
     """
     from sluice.services.labels.file_submission import submit_labels
     from sluice.services.labels.outcome_files import read_labels

@@ -136,7 +136,7 @@ def import_file(
 ) -> None:
     """Submit the labels in an exported file. Importing a file twice is safe.
 
-    Rows without a label stay in the queue. If a label is not a class of the model, only that label
+    Rows without a label stay in the queue. If a label has the wrong type, only that label
     is rejected and reported. The exit code is then 1.
     """
     from sluice.services.review.files import import_labels, read_labels

@@ -16,7 +16,7 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
 from sluice_judge.outcome import GateOutcome, get_proven_concern
 from sluice_judge.pairs.label_gaps import differs_more
-from sluice_judge.pairs.rows import is_present
+from sluice_judge.pairs.rows import is_comparable
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.segment_evidence import ColumnEvidence
 from sluice_judge.tables import PairTable
@@ -74,7 +74,7 @@ def _check_gaps(found: Comparison, table: PairTable) -> Comparison:
 
 
 def _choose_margin(metric: Metric, table: PairTable) -> float:
-    is_labelled = is_present(table.labels)
+    is_labelled = is_comparable(table.labels)
     if metric not in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR} or not is_labelled.any():
         return policy.get_default_margin(metric)
     labels, stable = table.labels[is_labelled], table.predictions[0][is_labelled]

@@ -16,6 +16,8 @@ from sluice_judge.e_values import BoolArray, FloatArray
 
 Values = NDArray[Any]
 """Classes as text, where "" is missing, or numbers, where NaN is missing."""
+UNKNOWN_CLASS = "(unknown class)"
+"""The label of a row whose class neither model has. See `is_comparable`."""
 Places = NDArray[np.intp]
 _KNOTS, _CLASSES = 33, 8
 _LEVELS = (0.25, 0.5, 0.75)
@@ -70,6 +72,16 @@ def is_present(labels: Values) -> BoolArray:
     """Return whether each row has a label."""
     present: BoolArray = ~np.isnan(labels) if labels.dtype.kind == "f" else labels != ""
     return present
+
+
+def is_comparable(labels: Values) -> BoolArray:
+    """Return whether each row has a label that counts for the losses.
+
+    An unknown class is an error of both models, which would shrink their difference. Its rows
+    still count as labelled, because nothing has selected them.
+    """
+    present = is_present(labels)
+    return present if labels.dtype.kind == "f" else present & (labels != UNKNOWN_CLASS)
 
 
 def compute_scores(query: TallyQuery, predictions: Values, confidences: FloatArray) -> FloatArray:

@@ -14,7 +14,14 @@ from sluice_core.tally import Cohorts, ReviewTally, Tally, TallyQuery
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pair_evidence import MAX_GROUPS
 from sluice_judge.pairs.measure import Measure
-from sluice_judge.pairs.rows import FLAGGED_LEVEL, PairRows, Places, Values, is_present
+from sluice_judge.pairs.rows import (
+    FLAGGED_LEVEL,
+    PairRows,
+    Places,
+    Values,
+    is_comparable,
+    is_present,
+)
 from sluice_judge.segments import OTHER
 
 SHORTEST_COHORT_SECONDS = 10
@@ -163,7 +170,8 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     excess = np.zeros(4)
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
-        is_counted = (is_marked if measure.only_positives else is_labelled) & rows.has_weight
+        is_counted = is_marked if measure.only_positives else is_labelled & is_comparable(labels)
+        is_counted = is_counted & rows.has_weight
         losses = sign * compute_moments(measure.compute_losses(rows, labels), is_counted)
         sums[LOSSES] += losses
         excess += sign * measure.sum_excess(rows, labels, is_counted)

@@ -22,6 +22,7 @@ from sluice_judge.pairs.rows import (
     Places,
     Reference,
     Values,
+    is_comparable,
     is_present,
 )
 
@@ -39,7 +40,7 @@ class _Reading(NamedTuple):
 
     rows: PairRows
     labels: Values
-    is_labelled: BoolArray
+    is_compared: BoolArray
     is_marked: BoolArray
     counts: FloatArray
     outliers: tuple[int, int]
@@ -86,9 +87,8 @@ class SortedPage:
         )
         marks = is_labelled, is_marked, is_marked & strata[FLAGGED_LEVEL], is_received
         counts[table.LABELLED : table.CORRECTED] = self.sum(np.stack(marks))
-        return _Reading(
-            rows, labels, is_labelled, is_marked, counts, rows.count_outliers(self._page.is_new)
-        )
+        outliers = rows.count_outliers(self._page.is_new)
+        return _Reading(rows, labels, is_comparable(labels), is_marked, counts, outliers)
 
 
 @dataclass(kw_only=True)
@@ -109,7 +109,7 @@ class TableSums:
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""
-        rows, labels, is_labelled, is_marked, counts, outliers = page.read(
+        rows, labels, is_compared, is_marked, counts, outliers = page.read(
             self.query, self.reference
         )
         if self.weights is not None:
@@ -117,7 +117,7 @@ class TableSums:
         sums, measure, every = counts.copy(), self.measure, rows.page.is_new
         if (values := measure.compute_values(rows)) is not None:
             sums[table.VALUES] = list(map(page.sum, _iter_moments(values, every)))
-        is_counted = is_marked if measure.only_positives else is_labelled
+        is_counted = is_marked if measure.only_positives else is_compared
         losses = list(_iter_moments(measure.compute_losses(rows, labels), is_counted))
         sums[table.LOSSES] = list(map(page.sum, losses))
         self._sums[:, page.cells] += sums
@@ -126,7 +126,7 @@ class TableSums:
         span = int(self.cells.cohorts[page.cells[0]]) // table.GROUP_SPAN
         for column in sorted(self.columns):
             self._add_groups(column, span, page.segments[column], [every, *losses])
-        if measure.by_class and is_labelled.any():
+        if measure.by_class and is_compared.any():
             if self.query.only_positive_class:
                 names, codes = table.index_names(np.array(["", self.query.positive]))
                 index = names, codes[is_marked.astype(np.intp)]

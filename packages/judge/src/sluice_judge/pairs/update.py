@@ -178,7 +178,8 @@ def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, 
     total = usable.sums[usable.selection.bounded].sum(axis=0)
     # Whatever the missing labels are, only those of disagreements can change the difference.
     unknown = (total[table.STRATA] - total[table.LABELLED_STRATA])[table.LOWER :].sum()
-    known = np.array([[total[table.PAIRS], *total[table.LOSSES][1:]]])
+    compared = total[table.PAIRS] - (total[table.LABELLED] - total[table.LOSSES][0])
+    known = np.array([[compared, *total[table.LOSSES][1:]]])
     best, worst = (
         (known + unknown * np.array(cell)) / (usable.effects[0] * sample.units.effect)
         for cell in (_ONLY_STABLE_WRONG, _ONLY_CANDIDATE_WRONG)
@@ -200,8 +201,10 @@ def _show_counts(test: GateHypotheses, usable: UsableTally) -> dict[str, Any]:
     count, stable, candidate, _, _, both = map(round, losses)
     worse, better = candidate - both, stable - both
     pairs = Pairs(worse=worse, same=count - worse - better, better=better, unlabelled=unlabelled)
-    labelled, *_, unmatched = map(round, total[table.LOSSES])
-    labels = (labelled, labelled - unmatched) if test.kind == ACCURACY else (0, 0)
+    compared, *_, unmatched = map(round, total[table.LOSSES])
+    labels = (
+        (round(total[table.LABELLED]), compared - unmatched) if test.kind == ACCURACY else (0, 0)
+    )
     return {"pairs": pairs, "labels": labels}
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from datetime import date
 from functools import lru_cache
-from itertools import combinations
+from itertools import chain, combinations
 from math import fsum
 
 from sluice_ledger.absolute_error import compute_absolute_error
@@ -34,7 +34,7 @@ from sluice_ledger.aggregate.commit_rows import (
 )
 from sluice_ledger.aggregate.segment_sums import find_cohort_sums, identify_cohort
 from sluice_ledger.blocks import PredictionBlock
-from sluice_ledger.label_parser import LabelParser, is_right
+from sluice_ledger.label_parser import LabelParser, is_right, is_unknown_class
 from sluice_ledger.scopes import covers
 
 _OUTCOMES = {
@@ -127,6 +127,9 @@ class Tally:
             if not answer.mirrored and self._is_counted_by_class(answer, parser):
                 self.rows.classes[identify_cohort(revision, answer), before, was] -= 1
                 self.rows.classes[identify_cohort(revision, answer), label, is_wrong] += 1
+            if not answer.mirrored:
+                self._count_in_segments(revision, answer, before, -1, is_wrong=was)
+                self._count_in_segments(revision, answer, label, 1, is_wrong=is_wrong)
             if was == is_wrong:
                 continue
             self.rows.arm_changes.append(
@@ -136,8 +139,6 @@ class Tally:
                 cohort = identify_cohort(revision, answer)
                 self.rows.labelled[cohort, was] -= 1
                 self.rows.labelled[cohort, is_wrong] += 1
-                for total in find_cohort_sums(self.rows.segments, revision, answer):
-                    total.wrong += is_wrong - was
         self._correct_pairs(key, answers, before, label)
 
     def _correct_pairs(
@@ -196,12 +197,24 @@ class Tally:
         rows.labelled[cohort, is_wrong] += 1
         if self._is_counted_by_class(answer, parser):
             rows.classes[cohort, label, is_wrong] += 1
-        for total in find_cohort_sums(rows.segments, revision, answer):
-            total.labelled += 1
-            total.wrong += is_wrong
+        if answer.segments:
+            self._count_in_segments(revision, answer, label, 1, is_wrong=is_wrong)
         if _is_numeric(parser):
             self._count_error(revision, answer, compute_absolute_error(answer.prediction, label))
         return is_wrong
+
+    def _count_in_segments(
+        self, revision: str, answer: Answer, label: str, sign: int, *, is_wrong: bool
+    ) -> None:
+        """Segments have no counts by class, so they leave out the classes that no revision has."""
+        others = (one for by, one in self.existing.parsers.items() if by[0] == answer.deployment)
+        if is_wrong and is_unknown_class(
+            label, chain([self.find_parser(revision, answer)], others)
+        ):
+            return
+        for total in find_cohort_sums(self.rows.segments, revision, answer):
+            total.labelled += sign
+            total.wrong += sign * is_wrong
 
     def _count_labelled_pair(
         self, pair: RevisionPair, two: dict[str, Answer], label: str, outcome: Outcome

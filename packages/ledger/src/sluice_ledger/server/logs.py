@@ -20,6 +20,7 @@ from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.logs import FAILED, LATE, LoggedVersion, LogPolicy, locate_policy
 from sluice_ledger.queries import MAX_MATURITY_SECONDS
 from sluice_ledger.records import Prediction, canonical_text
+from sluice_ledger.score import TINY, complement
 from sluice_ledger.server import json_items
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.request_body import describe_result, validate_items
@@ -222,7 +223,7 @@ def _read_score(score: Any, known: LoggedVersion) -> _Row:
     if type(score) is list:
         name = classes[score.index(max(score))]
     else:
-        name = next(one for one in classes if (one == known.positive) == (score > _THRESHOLD))
+        name = next(one for one in classes if (one == known.positive) == (score >= _THRESHOLD))
     return name, _read_confidence(score, name, known), ""
 
 
@@ -245,9 +246,11 @@ def _read_confidence(score: Any, predicted: str, known: LoggedVersion) -> float 
     if not (classes and all(in_range)):
         return None
     if type(score) is not list:
-        share = score if known.positive in {None, predicted} else 1 - score
+        share = score if known.positive in {None, predicted} else complement(score)
     elif len(score) == len(classes) and abs(sum(score) - 1) <= _ROUNDING * min(len(score), 10):
         share = score[classes.index(predicted)]
+        if known.positive is not None and (other := score[classes[0] == predicted]) < TINY:
+            share = complement(other)
     else:
         return None
     return min(max(float(share), 0.0), 1.0)

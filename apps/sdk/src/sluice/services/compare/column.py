@@ -25,6 +25,8 @@ from sluice.errors import InvalidInputError
 _SAMPLE_ROWS, _PIECE_ROWS = 2**12, 2**18
 _MOSTLY: Final = 0.9
 _MICROSECONDS: Final = 1e6
+_POWERS: Final = np.array([float(10**one) for one in range(23)])
+"""The powers of ten that are exact floats."""
 
 
 class Categories(NamedTuple):
@@ -54,6 +56,11 @@ class Column:
         chunks = (one.drop_null()[::step] for one in self.cells.chunks if len(one) > one.null_count)
         return pa.chunked_array(list(chunks), self.cells.type)
 
+    @property
+    def holds_text(self) -> bool:
+        """Whether the cells are stored as text, which may still be numbers."""
+        return bool(pa.types.is_string(self.cells.type))
+
     @cached_property
     def is_numeric(self) -> bool:
         """Whether nearly all cells are numbers."""
@@ -77,7 +84,26 @@ class Column:
     @cached_property
     def numbers(self) -> FloatArray:
         """Each cell as a number, or NaN if it is missing."""
-        return self._convert(ColumnType.FLOAT, "a finite number")
+        return self._widen(self._convert(ColumnType.FLOAT, "a finite number"))
+
+    def round_like_cells(self, number: float) -> float:
+        """Return what `numbers` has for a cell with this value, such as a threshold."""
+        if not pa.types.is_floating(self.cells.type):
+            return number
+        with np.errstate(over="ignore"):
+            stored = np.array([number], dtype=self.cells.type.to_pandas_dtype())
+        return float(self._widen(stored.astype(np.float64))[0])
+
+    def _widen(self, values: FloatArray) -> FloatArray:
+        """Give short decimals in single precision their exact value: 0.7 instead of 0.69999999."""
+        if self.cells.type not in (pa.float16(), pa.float32()):
+            return values
+        stored = np.finfo(self.cells.type.to_pandas_dtype())
+        with np.errstate(all="ignore"):
+            places = stored.precision - 1 - np.floor(np.log10(np.abs(values), dtype=np.float32))
+            scale = _POWERS[np.nan_to_num(places).clip(0, len(_POWERS) - 1).astype(np.intp)]
+            short = np.rint(values * scale) / scale
+            return np.where(short.astype(stored.dtype) == values, short, values)
 
     def read_times(self) -> FloatArray:
         """Return each cell in seconds since 1970, or NaN if it is missing."""

@@ -44,7 +44,10 @@ def are_text(files: Sequence[TableFile], stated: TableFormat) -> bool:
 def read_files(
     files: Sequence[TableFile], stated: TableFormat, names: Sequence[str], texts: Collection[str]
 ) -> pa.Table:
-    """Return the rows that have a value in any of the columns. `texts` never become numbers."""
+    """Return the rows that have a value in any of the columns. `texts` never become numbers.
+
+    The first of the names is that of the labels.
+    """
     if stated == TableFormat() and are_text(files, stated):
         with suppress(pa.ArrowInvalid):  # the general reader handles or reports all other cases
             return pa.concat_tables(map(_drop_empty, _iter_plain(files, stated, names, texts)))
@@ -81,6 +84,8 @@ def _iter_plain(
             numbers = {
                 one for one in names if one not in texts and _has_fractions(piece[one], stated)
             }
+            if names[0] in numbers and _may_be_codes(piece[names[0]]):
+                numbers.clear()
         yield pa.table(
             {
                 one: _parse(piece[one], stated)
@@ -89,6 +94,12 @@ def _iter_plain(
                 for one in names
             }
         )
+
+
+def _may_be_codes(labels: pa.ChunkedArray) -> bool:
+    """Codes such as `1.1` and `1.10` repeat often, and only their text tells them apart."""
+    first = labels[:_FIRST_ROWS]
+    return 2 * len(first.unique()) <= len(first)
 
 
 def _parse(text: pa.ChunkedArray, stated: TableFormat) -> pa.ChunkedArray:

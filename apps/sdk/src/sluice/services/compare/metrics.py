@@ -86,7 +86,7 @@ def _iter_metrics(
     is_positive, flags = labels == objective.positive, predictions == objective.positive
     if objective.goal != SCORE:
         hits = (is_positive & flags).sum()
-        yield "accuracy", (is_positive == flags).mean()
+        yield "accuracy", (labels == predictions).mean()
         yield "recall", hits / max(is_positive.sum(), 1)
         yield "precision", hits / max(flags.sum(), 1)
     if objective.has_probabilities:

@@ -1,18 +1,22 @@
 """Reads labels and predictions as classes, probabilities or numbers, and infers the objective."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
 from sluice_base.text import Text
 from sluice_core.tally import ModelObjective
+from sluice_core.text import format_count
 from sluice_judge.e_values import BoolArray, FloatArray
-from sluice_judge.pairs.rows import Values
+from sluice_judge.pairs.rows import UNKNOWN_CLASS, Values
 from sluice_judge.policy import AMOUNT, CLASSIFY, DETECT, SCORE
+from sluice_ledger.label_parser import describe_renamed
+from sluice_ledger.score import TINY, spread_tiny
 from sluice_package.objective import CAP_QUANTILE, choose_positive, find_rare_class
+from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
-from sluice.services.compare.classes import BINARY, Classes, Codes
+from sluice.services.compare.classes import BINARY, Classes, Codes, has_dotted_codes
 from sluice.services.compare.column import Column
 from sluice.services.compare.options import REQUIRED, CompareOptions
 
@@ -23,6 +27,8 @@ _LARGEST: Final = 1e60
 """The tests sum the fourth powers of errors, which must stay finite."""
 _INVERTED_SCORE: Final = 3.0
 _MIN_ADDENDS: Final = 10
+_UNKNOWN_CODE: Final = -1
+_ODD_SHARE, _FEWEST_HITS, _SAMPLE_ROWS = 0.05, 5, 2**16
 _CHOOSE: Final = Text(
     "use {--objective classify} for classes, or {--objective amount} for quantities"
 )
@@ -50,16 +56,16 @@ def read_predictions(
         )
         return _read_amounts(label, models, options)
     options.reject("loss", "quantile", reason="the labels are classes")
-    classes = Classes(label)
-    if len(classes.rows) == 1:
+    classes = Classes(label, models)
+    if len(classes.rows) < BINARY:
         raise InvalidInputError(
-            f"every label in {label.name!r} is {classes.names[1]!r}",
+            f"every label in {label.name!r} is {classes.names[-1] or classes.markers[0]!r}",
             hint="include rows of the other classes, and fill in the labels that are empty",
             code="SingleClass",
         )
     read = _read_two_classes if classes.is_binary else _read_many_classes
     found = read(classes, columns, options, notes)
-    names = to_texts(classes.names)
+    names = to_texts([*classes.names, UNKNOWN_CLASS] if found.labels.min() < 0 else classes.names)
     return found._replace(labels=names[found.labels], predictions=names[found.predictions])
 
 
@@ -75,9 +81,14 @@ def _is_amount(
     if options.objective or options.loss or options.quantile:
         return options.objective in {AMOUNT, None}
     has_many = len(label.sample.unique()) > _MAX_NUMBERED_CLASSES
-    if not label.is_numeric or (not has_many and Classes(label).is_binary):
+    is_numeric = label.is_numeric or (has_many and all(one.is_numeric for one in models))
+    if not is_numeric or (
+        not has_many and Classes(label).is_binary and not has_dotted_codes(label)
+    ):
         return False
+    _refuse_odd_fractions(label, models)
     if label.has_fractions:
+        _refuse_codes(label, models)
         _refuse_swapped_label(label, models)
         return True
     if fractional := [one for one in models if one.has_fractions]:
@@ -102,6 +113,44 @@ def _is_amount(
         Text("The whole numbers are read as classes. For quantities, use {--objective amount}.")
     )
     return False
+
+
+def _refuse_odd_fractions(label: Column, models: Sequence[Column]) -> None:
+    """Reject a few fractions among numbered classes, which would turn them into quantities."""
+    deciding = [one for one in (label, *models) if one.has_fractions]
+    if label in deciding:  # probabilities fit classes as well
+        deciding = [label, *(one for one in deciding[1:] if _find_improbable(one).any())]
+    if deciding and all(map(_has_odd_fractions, deciding)):
+        row = int((deciding[0].numbers % 1 > 0).argmax())
+        hint = Text("correct it, or {}", _CHOOSE)
+        raise deciding[0].refuse_cell(
+            row, "a whole number like most others", hint, "InvalidObjective"
+        )
+
+
+def _has_odd_fractions(column: Column) -> bool:
+    """The rare purchases among amounts of 0 are not odd, because 0 alone is no set of classes."""
+    numbers = column.numbers[:: len(column.cells) // _SAMPLE_ROWS + 1]
+    fractions = np.count_nonzero(numbers % 1 > 0)
+    if fractions > _ODD_SHARE * len(numbers):
+        return False
+    counts = np.sort(np.unique_counts(numbers[numbers % 1 == 0]).counts)
+    return bool(len(counts) <= _MAX_NUMBERED_CLASSES and fractions < counts[:-1].sum())
+
+
+def _refuse_codes(label: Column, models: Sequence[Column]) -> None:
+    """Reject codes such as `1.1` and `1.10`, which would be the same quantity."""
+    if not all(one.holds_text for one in (label, *models)):
+        return
+    labels, *predictions = (set(one.sample.unique().to_pylist()) for one in (label, *models))
+    if all(len(one - labels) < len(one & labels) for one in predictions) and has_dotted_codes(
+        label
+    ):
+        raise InvalidInputError(
+            f"{Classes(label).describe()}, of which some are equal as numbers",
+            hint=_CHOOSE,
+            code="InvalidObjective",
+        )
 
 
 def _refuse_swapped_label(label: Column, models: Sequence[Column]) -> None:
@@ -168,21 +217,21 @@ def _read_many_classes(
                 ),
                 code="InvalidObjective",
             )
-    labels, predictions = (
-        classes.read(label, notes),
-        np.stack([classes.read(one, notes) for one in models]),
-    )
-    predicted = {classes.find(text) for one in models for text in one.categories.texts}
-    if len(predicted - {0}) <= BINARY and not options.objective:
-        # One stray label would otherwise replace recall by accuracy, which hides a rare class.
-        hint = Text(
-            "correct it, leave it empty, or use {--objective classify} if it is a real class"
-        )
-        raise label.refuse_cell(
-            int(np.isin(labels, list(predicted)).argmin()),
-            "a class that either model predicts",
-            hint,
-            code="UnmatchedClass",
+    labels, is_stated = classes.read_labels(notes), bool(options.objective)
+    predictions = np.stack([classes.read(one, notes, is_stated=is_stated) for one in models])
+    predicted = {classes.find(text) for one in models for text in one.categories.texts} - {0}
+    if not is_stated:
+        _refuse_odd_labels(label, labels, predictions, predicted)
+    unknown = [name for name in classes.rows if classes.find(name) not in predicted]
+    if unknown:
+        if problem := describe_renamed(classes.count(predictions[0], labels), unknown):
+            hint = "use the same spellings in all columns"
+            raise InvalidInputError(problem, hint=hint, code="UnmatchedClass")
+        labels[~np.isin(labels, [0, *predicted])] = _UNKNOWN_CODE
+        rows = format_count(sum(map(classes.rows.__getitem__, unknown)), "row")
+        notes.append(
+            f"Neither model predicts {format_names(unknown)}, the label of {rows}. The metrics"
+            " count these errors of both models, and the gates leave them out."
         )
     return Predictions(
         ModelObjective(goal=CLASSIFY),
@@ -193,10 +242,29 @@ def _read_many_classes(
     )
 
 
+def _refuse_odd_labels(
+    label: Column, labels: Codes, predictions: Codes, predicted: Collection[int]
+) -> None:
+    """Reject a few labels beside two classes. They would replace recall by accuracy."""
+    counts = np.bincount(labels)[1:]
+    main = np.argsort(-counts, kind="stable")[:BINARY] + 1
+    if len(predicted) <= BINARY:
+        main = np.array(list(predicted))
+    elif counts.sum() - counts[main - 1].sum() > _ODD_SHARE * counts.sum():
+        return
+    is_odd = ~np.isin(labels, [0, *main])
+    if np.count_nonzero(is_odd & (predictions == labels).any(axis=0)) < _FEWEST_HITS:
+        hint = Text(
+            "correct it, leave it empty, or use {--objective classify} if it is a real class"
+        )
+        expected = "a class that the models predict"
+        raise label.refuse_cell(int(is_odd.argmax()), expected, hint, code="UnmatchedClass")
+
+
 def _read_two_classes(
     classes: Classes, columns: Mapping[str, Column], options: CompareOptions, notes: list[str]
 ) -> Predictions:
-    label, *models = (columns[role] for role in REQUIRED)
+    _, *models = (columns[role] for role in REQUIRED)
     declared = None if options.positive is None else classes.find_positive(options.positive)
     scored = [one for one in models if classes.holds_scores(one) or _is_cut(classes, one, options)]
     probable = _choose_probabilities(scored, columns, options)
@@ -206,7 +274,7 @@ def _read_two_classes(
             hint=Text("name the class of the high scores with {--positive}"),
             code="InvalidPositiveClass",
         )
-    high, labels = classes.find(declared or classes.names[-1]), classes.read(label, notes)
+    high, labels = classes.find(declared or classes.names[BINARY]), classes.read_labels(notes)
     goal = _choose_goal(classes, options, has_only_scores=bool(scored))
     if scored and options.threshold is None and goal != SCORE:
         notes.append(
@@ -217,7 +285,9 @@ def _read_two_classes(
     threshold = _DEFAULT_THRESHOLD if options.threshold is None else options.threshold
     predictions = np.stack(
         [
-            _cut(one, threshold, high) if one in scored else classes.read(one, notes)
+            _cut(one, threshold, high)
+            if one in scored
+            else classes.read(one, notes, is_stated=bool(options.objective))
             for one in models
         ]
     )
@@ -230,6 +300,8 @@ def _read_two_classes(
             if _is_confidence(column, codes, high):
                 notes.append(f"{column.name!r} is read as the probability of the predicted class.")
             else:
+                is_tiny = own < TINY
+                own[is_tiny] = spread_tiny(own[is_tiny])
                 np.subtract(1.0, own, out=own, where=codes != high)
         is_missing |= np.isnan(confidences)
     else:
@@ -323,7 +395,11 @@ def _choose_positive(
 def _require_threshold_in_range(scored: Sequence[Column], threshold: float) -> None:
     """Reject a threshold in another unit. A single model that never reaches it is judged."""
     ranges = {one: (np.nanmin(one.numbers), np.nanmax(one.numbers)) for one in scored}
-    outside = [one for one, (low, high) in ranges.items() if not low < threshold <= high]
+    outside = [
+        one
+        for one, (low, high) in ranges.items()
+        if not low < one.round_like_cells(threshold) <= high
+    ]
     for one in outside:
         if len(outside) == len(scored) or (threshold > 1 and not _find_improbable(one).any()):
             low, high = ranges[one]
@@ -340,7 +416,7 @@ def _find_improbable(column: Column) -> BoolArray:
 
 
 def _cut(column: Column, threshold: float, high: int) -> Codes:
-    low = BINARY + 1 - high
+    low, threshold = BINARY + 1 - high, column.round_like_cells(threshold)
     return (column.numbers >= threshold) * np.int32(high) + (column.numbers < threshold) * np.int32(
         low
     )

@@ -27,6 +27,8 @@ from sluice.services.compare.files import are_text, list_files, locate_line, rea
 from sluice.services.compare.options import NUMERIC, REQUIRED
 from sluice.services.tables.frames import decode_column, is_table, narrow_integers, to_arrow_table
 
+_DATABASE_NULL: Final = "\\N"
+"""What MySQL, PostgreSQL and Snowflake export for a missing value."""
 _SHARED_ROWS: Final = 0.5
 """Two indexes with this share of common values are taken to identify the same rows."""
 
@@ -88,6 +90,9 @@ def read_columns(
         else Column(name=name, cells=_to_cells(name, one), format=stated, locate=_locate_row)
         for key, (name, one) in given.items()
     }
+    for key in (key for key in NUMERIC if key in columns and columns[key].holds_text):
+        if pc.any(is_null := pc.equal(cells := columns[key].cells, _DATABASE_NULL)).as_py():
+            columns[key] = replace(columns[key], cells=pc.if_else(is_null, None, cells))
     _require_rows(columns.values())
     if files and "missing" not in source:
         _refuse_missing_class(files, [columns[key] for key in REQUIRED], names)
