@@ -1500,6 +1500,12 @@ spec:
                     - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
                         + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
                       message: longer than a year; use at most 365d
+                  onLateHarm:
+                    description: What happens when labels prove harm after the bake. The default is `Undo`.
+                    type: string
+                    enum:
+                    - Undo
+                    - Report
               monitor:
                 description: Monitoring settings for the stable revision. If unset, the defaults apply.
                 type: object
@@ -4517,8 +4523,18 @@ spec:
                     type: string
                     maxLength: 4096
                   harmProven:
-                    description: Whether they prove harm, so that the finding stays until a user acts.
+                    description: Whether they prove harm. The finding then stays until it is undone or
+                      accepted.
                     type: boolean
+                  undoAttempt:
+                    description: The attempt that the operator started to restore the baseline. It starts
+                      only one.
+                    type: integer
+                    minimum: 0
+                  obstacle:
+                    description: Why the model still serves despite proven harm.
+                    type: string
+                    maxLength: 4096
               newInputs:
                 description: Unaccepted differences, such as `input/visits`, that limit the candidate
                   to mirroring.

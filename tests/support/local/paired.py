@@ -24,6 +24,8 @@ STEPS = [
     {"setWeight": 100},
 ]
 _OBJECTIVE = ModelObjective(goal="detect", positive="1", has_probabilities=True)
+REPORT = {"rollback": {"bake": "0s", "onLateHarm": "Report"}}
+"""Keeps a model whose harm is proven after its promotion."""
 
 
 def build_pairs(threshold=0.5, *, is_corrected=False):
@@ -75,10 +77,10 @@ def use_pairs(laptop: SimulatedLaptop, pairs: SimulatedPairs):
     return laptop
 
 
-def start_shadow(folder, pairs, gates=(DETECTION,)):
+def start_shadow(folder, pairs, gates=(DETECTION,), **policy):
     """Serve version 1, and run the shadow of version 2 until it pauses or ends."""
     laptop = use_pairs(SimulatedLaptop.at(folder), pairs).wants("1").until(Phase.HEALTHY)
-    start(laptop, "2", HEALTHY, STEPS, list(gates)).run(1)
+    start(laptop, "2", HEALTHY, STEPS, list(gates), **policy).run(1)
     for _ in range(_STARTUP_SECONDS + ROWS // ROWS_PER_SECOND):
         if laptop.run(1).status.pause or laptop.status.candidate is None:
             break

@@ -60,14 +60,19 @@ def delay(pairs, where, seconds=np.inf):
     return replace(pairs, delays=np.where(where, seconds, pairs.delays))
 
 
-def shadow_policy(gate, *, then=(), bake="0s"):
+def correct_later(pairs, seconds):
+    """Label each row as the candidate predicted it, and correct that later."""
+    return replace(delay(pairs, True, seconds), provisional=pairs.predictions[1])  # noqa: FBT003
+
+
+def shadow_policy(gate, *, then=(), bake="0s", **rollback):
     """A shadow that waits for the gate `quality`, followed by further steps."""
     analysis = {"gates": ["quality"], "minDuration": "0s", "maxDuration": "168h"}
     steps = [{"mirror": {"percent": 100}}, {"analysis": analysis}, *then]
     return {
         "gates": [{"name": "quality", **gate}],
         "strategy": {"type": "Canary" if then else "Shadow", "steps": steps},
-        "rollback": {"bake": bake},
+        "rollback": {"bake": bake, **rollback},
     }
 
 

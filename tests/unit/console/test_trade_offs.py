@@ -15,7 +15,7 @@ from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.notifications.events import Transition, build_notifications
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS, QUALITY, find_links, reconcile_in_background, start
-from support.local.paired import DETECTION, LATE, STEPS, build_pairs, start_shadow
+from support.local.paired import DETECTION, LATE, REPORT, STEPS, build_pairs, start_shadow
 from support.local.simulated import HEALTHY, NAME, uri
 from typer.testing import CliRunner
 
@@ -33,7 +33,8 @@ def open_rollout(laptop):
 
 @pytest.fixture
 def overturned(tmp_path):
-    laptop = start_shadow(tmp_path, build_pairs(is_corrected=True)).until(Phase.HEALTHY, 5)
+    laptop = start_shadow(tmp_path, build_pairs(is_corrected=True), **REPORT)
+    laptop.until(Phase.HEALTHY, 5)
     laptop.pass_time(2 * LATE)
     return laptop.run(3)
 
@@ -83,7 +84,7 @@ def test_an_overturned_promotion_is_reported_until_it_is_accepted(overturned):
 
 @pytest.mark.slow
 def test_the_record_keeps_an_overturned_promotion_after_the_next_attempt(overturned, tmp_path):
-    start(overturned, "3", HEALTHY, STEPS, [DETECTION]).run(2)
+    start(overturned, "3", HEALTHY, STEPS, [DETECTION], **REPORT).run(2)
     rollout = open_rollout(overturned)
     assert "contradict" in rollout.explain(attempt=2, html=tmp_path / "report.html").summary
     assert "contradict" not in rollout.explain().summary

@@ -85,7 +85,7 @@ class Deployment:
             challenger="" if challenger == stable.name else challenger,
             is_on_trial=status.candidate is not None,
             governance=status.governance,
-            overturned=status.follow_up.overturned if status.follow_up else "",
+            overturned=status.follow_up.finding if status.follow_up else "",
         )
 
     @property

@@ -316,6 +316,8 @@ def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
         until=parse_time(plain["until"]),
         overturned=plain.get("overturned", ""),
         harm_proven=plain.get("harmProven", False),
+        undo_attempt=plain.get("undoAttempt", 0),
+        obstacle=plain.get("obstacle", ""),
     )
 
 

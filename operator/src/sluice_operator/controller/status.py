@@ -476,6 +476,8 @@ def _follow_up(status: Status) -> Plain | None:
             "until": format_micro_timestamp(one.until),
             "overturned": finding,
             "harmProven": one.harm_proven or None,
+            "undoAttempt": one.undo_attempt or None,
+            "obstacle": format_message(one.obstacle) or None,
         }
     )
 

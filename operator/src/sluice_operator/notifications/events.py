@@ -12,7 +12,7 @@ from sluice_core.api.modelmonitor import MonitorEvent, MonitorEventType
 from sluice_core.api.status import NotificationStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import get_code
-from sluice_core.phase import Outcome
+from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_message
 from sluice_core.types import Event, Revision
 from sluice_kube.interface import Plain
@@ -86,6 +86,10 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
         kind, reason, message = described
         is_undo = before.going_back if kind is EventType.PROMOTED else after.going_back
         baseline = before.stable if kind is EventType.PROMOTED else baseline
+        outcome = event.reason if kind is EventType.ROLLED_BACK else ""
+        if kind is EventType.PROMOTED and before.stable and before.is_undoing_harm:
+            kind, outcome, is_undo = EventType.ROLLED_BACK, Outcome.UNDONE, False
+            revision, baseline = before.stable, after.stable
         kind = _LOG_TYPES.get(kind, kind) if revision.is_external else kind
         yield NotificationStatus(
             id=create_id(),
@@ -95,7 +99,7 @@ def build_notifications(transition: Transition) -> Iterator[NotificationStatus]:
             revision=revision.name,
             model=format_message(transition.name_model(revision)),
             baseline=format_message(transition.name_model(baseline)) if baseline else "",
-            outcome=event.reason if kind is EventType.ROLLED_BACK else "",
+            outcome=outcome,
             reason="Undo" if is_undo and kind is not EventType.WAITING else reason,
             message=format_message(message),
             peak_weight=100 if kind is EventType.PROMOTED else _find_peak_weight(event, after),
@@ -156,6 +160,13 @@ def _is_routine_replacement(event: Event, spec: Spec, after: Status) -> bool:
     return event.reason == Outcome.SUPERSEDED and is_retrained and not after.peak_weight
 
 
+def _needs_no_user(event: Event, after: Status) -> bool:
+    """An automatic undo has its own notifications."""
+    late = after.follow_up
+    is_handled = late and late.harm_proven and not (late.obstacle or after.is_external)
+    return event.reason == OVERTURNED and bool(is_handled or after.phase is Phase.ROLLING_BACK)
+
+
 def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, str] | None:
     """Return the type, reason and message of the event's notification, if it has one."""
     if event.reason == "StepStarted" and spec.strategy.plan[after.step].approval is not None:
@@ -165,7 +176,8 @@ def _describe(event: Event, spec: Spec, after: Status) -> tuple[EventType, str, 
         return EventType.WAITING, "Clearance", event.message
     if event.reason in {"PreviewOpened", "PreviewUnavailable"}:
         return EventType.WAITING, "Preview", event.message
-    kind = None if _is_routine_replacement(event, spec, after) else _TYPES.get(event.reason)
+    is_omitted = _is_routine_replacement(event, spec, after) or _needs_no_user(event, after)
+    kind = None if is_omitted else _TYPES.get(event.reason)
     if kind is None or (spec.is_external and event.reason in {"Initializing", "Adopted"}):
         return None
     if kind is EventType.WAITING and after.pause is not None:

@@ -88,7 +88,7 @@ def build_attempt_conditions(
 ) -> tuple[Condition, ...]:
     """Return what has been checked about the judged revision, if it replaces another one."""
     if status.follow_up and status.follow_up.overturned and status.candidate is None:
-        quality = Message(OVERTURNED, status.follow_up.overturned)
+        quality = Message(OVERTURNED, status.follow_up.finding)
     elif status.baseline_revision is None or status.evidence_revision is None:
         return ()
     else:

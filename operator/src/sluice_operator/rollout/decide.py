@@ -37,6 +37,7 @@ from sluice_operator.rollout.rules.compatibility import (
 )
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
 from sluice_operator.rollout.rules.interruption import wait_out_shared_outage
+from sluice_operator.rollout.rules.late_harm import reject_incompatible_undo, undo_on_late_harm
 from sluice_operator.rollout.rules.log_only import clear_peak_weights, follow_declared_baseline
 from sluice_operator.rollout.rules.preview import (
     end_stale_preview,
@@ -67,6 +68,8 @@ RULES: tuple[Rule, ...] = (
     reject_incomparable_server,
     apply_user_action,
     reject_replaced_server,
+    undo_on_late_harm,
+    reject_incompatible_undo,
     follow_declared_baseline,
     supersede_candidate,
     roll_back_if_tester_rejects,

@@ -80,7 +80,8 @@ def _select_fields(version: int) -> dict[str, Any]:
         cause=has_texts,
     )
     step = _fields("name kind weight mirror seconds gates")
-    follow_up = _fields("baseline attempt until", gates=_each(_fields("ignored", state=gate)))
+    followed = _each(_fields("ignored", state=gate))
+    follow_up = _fields("baseline attempt until undo_attempt", gates=followed)
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"

@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
 from sluice_core.phase import Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Event, GateQuery, Observation, Revision, Verdict, Window
 from sluice_judge.gates import can_tally
 from sluice_judge.pair_evidence import Concern, LabelProblem
@@ -17,10 +18,13 @@ from sluice_operator.rollout.concerns import Concerns, find_concerns, format_con
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
+from sluice_operator.rollout.undo_obstacles import needs_undo, note_undo_obstacle
 
 PERIOD = timedelta(days=90)
 """How long labels count after a promotion, in addition to their maturity."""
 OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
+LATE_HARM = "LateHarm"
+"""The code of the messages of an automatic undo."""
 _PREFIX = "follow-up/"
 """Distinguishes the windows of followed gates. No gate's name contains a slash."""
 _CHANGES_WITH_TIME = frozenset(
@@ -28,16 +32,16 @@ _CHANGES_WITH_TIME = frozenset(
 )
 
 
-def start_follow_up(status: Status, now: datetime) -> FollowUp | None:
+def start_follow_up(status: Status, seen: Observation) -> FollowUp | None:
     """Return the follow-up for a candidate that is being promoted, if it had a shadow."""
     maturities = [
         state.test.maturity
         for state in status.gates.values()
         if state.evidence.paired and state.evidence.paired.tally.cohorts
     ]
-    if status.stable is None or not maturities:
+    if status.stable is None or not maturities or (status.going_back and seen.rules >= PROOF_RULES):
         return None
-    until = now + PERIOD + timedelta(seconds=max(maturities))
+    until = seen.now + PERIOD + timedelta(seconds=max(maturities))
     return FollowUp(baseline=status.stable.name, attempt=status.attempt, until=until)
 
 
@@ -127,6 +131,19 @@ def _find_concern(gate: FollowedGate) -> Concern | None:
 def update_follow_up(
     spec: Spec, status: Status, seen: Observation
 ) -> tuple[Status, tuple[Event, ...]]:
+    """Add late labels, and report their finding together with what prevents an undo."""
+    known = status.follow_up.obstacle if status.follow_up else ""
+    status, events = _judge_promotion(spec, status, seen)
+    status = note_undo_obstacle(spec, status, seen)
+    if status.follow_up is None or status.follow_up.obstacle in {"", known}:
+        return status, events
+    message = Message(OVERTURNED, status.follow_up.finding)
+    return status, (Event(at=seen.now, reason=OVERTURNED, message=message, warning=True),)
+
+
+def _judge_promotion(
+    spec: Spec, status: Status, seen: Observation
+) -> tuple[Status, tuple[Event, ...]]:
     """Report when the gates no longer support the last promotion, or support it again."""
     if status.follow_up is None or status.stable is None:
         return status, ()
@@ -143,7 +160,8 @@ def update_follow_up(
     is_unchanged = bool(concerns) == bool(before.overturned) and not is_harm
     if before.harm_proven or is_unchanged or not (concerns or _is_current(status, seen)):
         return status, ()
-    message = _format_overturned(status, found) if concerns else _format_restored(stable)
+    status = replace(status, follow_up=replace(before, harm_proven=is_harm))
+    message = _format_overturned(status, found, seen) if concerns else _format_restored(stable)
     event = Event(at=seen.now, reason=message.code, message=message, warning=bool(concerns))
     after = replace(before, overturned=str(message) if concerns else "", harm_proven=is_harm)
     return replace(status, follow_up=after), (event,)
@@ -164,13 +182,15 @@ def _format_restored(stable: Revision) -> Message:
     return Message(RESTORED, f"The labels support the {subject} again")
 
 
-def _format_overturned(status: Status, found: str) -> Message:
+def _format_overturned(status: Status, found: str, seen: Observation) -> Message:
     assert status.stable is not None
     assert status.follow_up is not None
     if status.is_external:
         text = f"Late labels contradict the recommendation. The {found}"
         return Message(OVERTURNED, text, detail=found)
     lead = f"Labels that arrived after the promotion of {status.stable.name} contradict it."
+    if needs_undo(status, seen):
+        return Message(OVERTURNED, f"{lead} The {found}", detail=found)
     undo = (
         f"To return to {status.follow_up.baseline}, run `sluice rollout undo {status.deployment}`."
     )

@@ -20,6 +20,7 @@ from sluice_operator.rollout.rules.actions import ENDS_STEP, build_ignored_event
 from sluice_operator.rollout.rules.attempts import supersede_candidate
 from sluice_operator.rollout.rules.clearance import require_clearance
 from sluice_operator.rollout.rules.compatibility import pause_for_new_inputs
+from sluice_operator.rollout.rules.late_harm import reject_incompatible_undo, undo_on_late_harm
 from sluice_operator.rollout.rules.log_only import follow_declared_baseline
 from sluice_operator.rollout.rules.preview import roll_back_if_tester_rejects
 from sluice_operator.rollout.rules.result import Rule, RuleResult, pause_rollout, stay, with_event
@@ -33,6 +34,8 @@ _ENDING_RULES = (
     remove_when_deleted,
     roll_back_on_harm,
     reject_incomparable_server,
+    undo_on_late_harm,
+    reject_incompatible_undo,
     follow_declared_baseline,
     supersede_candidate,
     roll_back_if_tester_rejects,

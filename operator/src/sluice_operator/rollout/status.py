@@ -245,8 +245,17 @@ class FollowUp:
     """How these labels contradict the promotion."""
     harm_proven: bool = False
     """Whether the finding is final, even if its gate is edited."""
+    undo_attempt: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """The attempt that was started to restore the baseline."""
+    obstacle: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """Why proven harm is not undone."""
     gates: Mapping[str, FollowedGate] = field(default_factory=dict)
     """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
+
+    @property
+    def finding(self) -> str:
+        """The contradiction, after the reason why it was not undone."""
+        return f"{self.obstacle} {self.overturned}".strip()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -452,6 +461,12 @@ class Status:
     def is_following(self) -> bool:
         """Whether `gates` are those of a promotion whose labels still count."""
         return self.follow_up is not None and self.follow_up.attempt == self.attempt
+
+    @property
+    def is_undoing_harm(self) -> bool:
+        """Whether this attempt restores the previous model because of proven harm."""
+        is_own = self.follow_up is not None and self.follow_up.undo_attempt == self.attempt
+        return is_own and self.going_back
 
     @property
     def evidence_revision(self) -> Revision | None:

@@ -7,7 +7,7 @@ from sluice_core.api.metric import TALLY_METRICS, VS_ANCHOR
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.backtest import Backtest
 from sluice_core.tally import ModelObjective
-from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Window
+from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Revision, Window
 from sluice_judge.e_values import BoolArray
 from sluice_judge.policy import AMOUNT
 
@@ -36,15 +36,17 @@ class ShadowRollout:
         """The time since the latest candidate started."""
         self.backtest: Backtest | None = None
         """The latest candidate's backtest."""
-        self._world = World()
-        self._logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
+        self.barred: tuple[str, ...] = ()
+        """See `Observation.barred`."""
+        self.world = World()
+        self.logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
         """The pairs of each candidate, and when it started."""
         self._log: SimulatedPairLog | None = None
         self._anchor: SimulatedPairLog | None = None
         task = REGRESSION if objective.goal == AMOUNT else CLASSIFICATION
         self.comparison = ModelComparison(task=task, objective=objective)
         self._clients = replace(
-            self._world.clients,
+            self.world.clients,
             evidence=self,
             compare_models=lambda *_: self.comparison,
             read_backtest=lambda *_: self.backtest,
@@ -63,7 +65,7 @@ class ShadowRollout:
         model = self.spec.model.model_copy(update={"uri": f"sim://{self.status.attempt + 1}"})
         self.spec = self.spec.model_copy(update={"model": model})
         self._log, self.seconds, self.backtest = SimulatedPairLog(pairs), 0, None
-        self._logs[build_revision("model", self.spec).name] = self._log, self._world.now
+        self.logs[build_revision("model", self.spec).name] = self._log, self.world.now
         self._settle()
 
     def advance(self, seconds: int) -> None:
@@ -71,7 +73,7 @@ class ShadowRollout:
         if self._log and seconds and not self.status.mirror:
             self._log.stop(self.seconds)
         self.seconds += seconds
-        self._world.now += timedelta(seconds=seconds)
+        self.world.now += timedelta(seconds=seconds)
         self._settle()
 
     def review(self, most: int, skips: BoolArray | None = None) -> int:
@@ -82,9 +84,9 @@ class ShadowRollout:
         )
         return sum(log.review(one, self.seconds, most, skips) for log, one in logs if log)
 
-    def act(self, verb: ActionVerb) -> None:
-        """Execute a user's action on the judged revision, or else on stable."""
-        revision = self.status.judged_revision or self.status.stable
+    def act(self, verb: ActionVerb, revision: Revision | None = None) -> None:
+        """Execute a user's action, by default on the judged revision or else on stable."""
+        revision = revision or self.status.judged_revision or self.status.stable
         assert revision is not None
         self._pass(Action(id=f"{len(self.passes):09}", verb=verb, revision=revision.name))
         self._settle()
@@ -100,10 +102,10 @@ class ShadowRollout:
                 if self._anchor
                 else Window(gate=query.gate)
             )
-        if query.candidate not in self._logs:
+        if query.candidate not in self.logs:
             return query.no_data("the revision has no pairs")
-        log, start = self._logs[query.candidate]
-        return log.window(query, int((self._world.now - start).total_seconds()))
+        log, start = self.logs[query.candidate]
+        return log.window(query, int((self.world.now - start).total_seconds()))
 
     def format_query(self, question: GateQuery) -> str:
         """Return "", because there is no query language."""
@@ -114,7 +116,7 @@ class ShadowRollout:
             pass
 
     def _pass(self, *actions: Action) -> Reconciliation:
-        self._world.behaviours[self.spec.model.uri] = _READY_AT_ONCE
-        desired = DesiredState(spec=self.spec, actions=actions)
+        self.world.behaviours[self.spec.model.uri] = _READY_AT_ONCE
+        desired = DesiredState(spec=self.spec, actions=actions, barred=self.barred)
         self.passes.append(reconcile(desired, self.memory, self._clients))
         return self.passes[-1]

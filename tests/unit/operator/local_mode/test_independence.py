@@ -19,7 +19,7 @@ from support.console.client import open_console
 from support.console.rollouts import ADDRESS
 from support.local.audited import AuditedLaptop
 from support.local.audited_site import approve
-from support.local.paired import DETECTION, LATE, STEPS, build_pairs, use_pairs
+from support.local.paired import DETECTION, LATE, REPORT, STEPS, build_pairs, use_pairs
 from support.local.simulated import NAME
 from support.operator.spec_edits import ALWAYS_ONE
 from support.rollout.clearance import (
@@ -136,10 +136,10 @@ def test_approvers_and_auditors_see_a_change_that_waits(laptop):
     assert client.audit_inventory().deployments[0].models[0].settings == {"outputs": ALWAYS_ONE}
 
 
-def run_shadow(laptop, pairs):
+def run_shadow(laptop, pairs, **policy):
     approve(use_pairs(laptop, pairs).deploy("1"), "1")
     laptop.until_stable("1").deploy(
-        "2", strategy={"type": "Canary", "steps": STEPS}, gates=[DETECTION]
+        "2", strategy={"type": "Canary", "steps": STEPS}, gates=[DETECTION], **policy
     )
     approve(laptop, "2")
     laptop.until(Phase.SHADOWING)
@@ -190,7 +190,9 @@ def test_a_policy_conflict_or_a_retry_does_not_avoid_the_approvals_of_a_trade_of
 
 
 def test_keeping_a_model_that_late_labels_contradict_needs_its_approvals(laptop):
-    run_shadow(laptop, build_pairs(is_corrected=True)).until(Phase.HEALTHY).pass_time(2 * LATE)
+    run_shadow(laptop, build_pairs(is_corrected=True), **REPORT).until(Phase.HEALTHY).pass_time(
+        2 * LATE
+    )
     stable = laptop.run(6).status.stable
     assert act(laptop, ActionVerb.ACCEPT, stable) == "Ignored"
     approve_trade_off(laptop, "owner", OWNER)
@@ -199,11 +201,12 @@ def test_keeping_a_model_that_late_labels_contradict_needs_its_approvals(laptop)
 
 
 def test_a_rollback_hides_no_finding_of_late_labels(laptop):
-    run_shadow(laptop, build_pairs(is_corrected=True)).until(Phase.HEALTHY)
+    run_shadow(laptop, build_pairs(is_corrected=True), **REPORT).until(Phase.HEALTHY)
     approved = laptop.home.wanted(NAME)
     laptop.deploy("1", suspend=True).run(3).home.apply(approved)
     laptop.until_stable("2").pass_time(2 * LATE)
     assert laptop.run(6).status.follow_up.overturned
     for version in "12":
-        laptop.deploy(version, strategy={"type": "Immediate"}).until_stable(version).run(2)
+        laptop.deploy(version, strategy={"type": "Immediate"}, **REPORT)
+        laptop.until_stable(version).run(2)
     assert ("OverturnedModelReturned", "") in list_exceptions(laptop)

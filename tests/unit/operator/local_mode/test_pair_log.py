@@ -224,7 +224,7 @@ def test_reviews_decide_through_restarts_and_their_corrections_overturn_it(lapto
         )
         laptop.run(2).restart()
 
-    start(laptop, DETECTION)
+    start(laptop, DETECTION, onLateHarm="Report")
     predict(ledger, pairs := binary(noise=0.3))
     laptop.run(3)
     rows = ReviewQueue(ledger).read(NAME)

@@ -147,7 +147,7 @@ def test_late_labels_contradict_a_promotion_that_rested_on_a_backtest(rollout):
     rollout.advance(5000)
     assert rollout.status.phase is Phase.HEALTHY
     rollout.advance(100_000)
-    assert rollout.status.follow_up.harm_proven
+    assert rollout.status.history[-1].cause.code == "LateHarm"
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from support.rollout.pairs import (
     amounts,
     binary,
     build_pairs,
+    correct_later,
     delay,
     shadow_policy,
 )
@@ -26,16 +27,12 @@ from support.rollout.specs import spec
 
 ALL = True
 CHARGEBACKS = {"labels": {"maturity": "1440h", "default": "0"}}
+REPORT = {"onLateHarm": "Report"}
 CANARY = ({"setWeight": 10}, {"pause": {"duration": "240h"}})
 
 
 def report_positives(pairs, seconds=0):
     return delay(delay(pairs, ALL, seconds), pairs.labels == "0")
-
-
-def correct_later(pairs, seconds):
-    """Label each row as the candidate predicted it, and correct that later."""
-    return replace(delay(pairs, ALL, seconds), provisional=pairs.predictions[1])
 
 
 @pytest.mark.parametrize("flags", [0.5, 2])
@@ -246,7 +243,7 @@ def test_corrections_that_prove_harm_undo_a_promotion_during_the_bake():
 
 @pytest.mark.parametrize(("verb", "stays"), [(ActionVerb.UNDO, False), (ActionVerb.ACCEPT, True)])
 def test_a_finished_promotion_is_reported_as_overturned_until_a_user_acts(verb, stays):
-    rollout = Rollout(correct_later(binary(flags=2), 60 * DAY), ACCURACY, CLASSIFY)
+    rollout = Rollout(correct_later(binary(flags=2), 60 * DAY), ACCURACY, CLASSIFY, **REPORT)
     promoted = rollout.status
     assert rollout.wait(DAY).status == promoted
     assert "sluice rollout undo model" in rollout.wait(60 * DAY).status.follow_up.overturned
@@ -256,14 +253,15 @@ def test_a_finished_promotion_is_reported_as_overturned_until_a_user_acts(verb, 
 
 
 def test_lost_evidence_does_not_restore_an_overturned_promotion():
-    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY).wait(3 * DAY)
-    rollout.memory.status = replace(rollout.status, gates={})
+    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY, **REPORT)
+    rollout.memory.status = replace(rollout.wait(3 * DAY).status, gates={})
     assert rollout.wait(DAY).status.follow_up.overturned
 
 
 def start_next_attempt(**policy):
     """Promote a model that later corrections prove worse, and start another shadow."""
-    rollout = Rollout(correct_later(binary(flags=2), 10 * DAY), ACCURACY, CLASSIFY, **policy)
+    pairs = correct_later(binary(flags=2), 10 * DAY)
+    rollout = Rollout(pairs, ACCURACY, CLASSIFY, **REPORT, **policy)
     return rollout.wait(5 * DAY), rollout.status.stable.name
 
 
@@ -331,10 +329,10 @@ def edit_gates(rollout, **policy):
 
 
 def test_harm_replaces_a_withdrawn_proof_and_outlasts_an_edit_of_its_gate():
-    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY).wait(DAY)
-    assert "no longer Safe" in rollout.status.follow_up.overturned
+    rollout = Rollout(correct_later(binary(flags=2), DAY), ACCURACY, CLASSIFY, **REPORT)
+    assert "no longer Safe" in rollout.wait(DAY).status.follow_up.overturned
     assert "worse by its metric" in rollout.wait(3 * DAY).status.follow_up.overturned
-    edit_gates(rollout, **shadow_policy({"metric": "BrierScore"}))
+    edit_gates(rollout, **shadow_policy({"metric": "BrierScore"}, **REPORT))
     assert "worse by its metric" in rollout.status.follow_up.overturned
 
 

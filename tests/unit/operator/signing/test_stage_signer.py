@@ -172,11 +172,13 @@ def test_nothing_is_signed_while_two_policies_match(stage):
 
 
 @pytest.mark.slow
-def test_an_overturned_promotion_no_longer_passes(tmp_path):
+@pytest.mark.parametrize(("policy", "result"), [(paired.REPORT, "Unproven"), ({}, "RolledBack")])
+def test_an_overturned_promotion_no_longer_passes(tmp_path, policy, result):
     stage = paired.use_pairs(Stage.at(tmp_path), paired.build_pairs(is_corrected=True))
     stage.govern(stage="staging").install_key()
-    stage.deploy("v1").finish().deploy("v2", **canary(*paired.STEPS), gates=[paired.DETECTION])
+    stage.deploy("v1").finish()
+    stage.deploy("v2", **canary(*paired.STEPS) | policy, gates=[paired.DETECTION])
     assert stage.finish().read_claim(2).result == "Passed"
     stage.pass_time(2 * paired.LATE)
-    assert stage.run(5).read_claim(2).result == "Unproven"
-    assert stage.deploy("v3").run(5).read_claim(2).result == "Unproven"
+    assert stage.run(5).read_claim(2).result == result
+    assert stage.deploy("v3", **policy).run(5).read_claim(2).result == result

@@ -24,7 +24,7 @@ from sluice_operator.rollout.follow_up import find_contradictions
 from sluice_operator.rollout.gates import find_unproven
 from sluice_operator.rollout.hold_keys import build_concern_key
 from sluice_operator.rollout.holds import forbids_next_step, list_later_holds
-from sluice_operator.rollout.rules.attempts import start_attempt
+from sluice_operator.rollout.rules.attempts import start_undo
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
     RuleResult,
@@ -189,7 +189,8 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
 
 
 def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
-    if status.follow_up and status.follow_up.overturned and _targets_stable(status, action):
+    is_open = status.follow_up and status.follow_up.overturned and not status.is_undoing_harm
+    if is_open and _targets_stable(status, action):
         concerns, found = find_contradictions(spec, status)
         after = accept_concerns(status, concerns) if status.is_following else status
         after = replace(after, follow_up=None)
@@ -319,12 +320,8 @@ def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> Rule
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, format_cause(action))
-    before = find_previous_stable(status)
-    if status.phase not in IDLE_PHASES or before is None:
-        return None
-    leaving = replace(status, rejected=(*status.rejected, action.revision))
-    result = start_attempt(spec, leaving, before, seen)
-    return replace(result, status=replace(result.status, going_back=True))
+    is_possible = status.phase in IDLE_PHASES and find_previous_stable(status)
+    return start_undo(spec, status, seen) if is_possible else None
 
 
 HANDLERS: Mapping[ActionVerb, Handler] = MappingProxyType(

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec, StrategyType
-from sluice_core.message import Message
+from sluice_core.message import Message, get_code
 from sluice_core.model_name import format_model
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.follow_up import detach_follow_up
@@ -25,6 +26,7 @@ from sluice_operator.rollout.rules.result import (
 from sluice_operator.rollout.rules.steps import advance
 from sluice_operator.rollout.servers import find_retired_url, get_relayed, is_correction, locate
 from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.undo_target import find_previous_stable
 
 
 def supersede_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -163,8 +165,18 @@ def stay_idle(spec: Spec, status: Status, seen: Observation) -> RuleResult | Non
     if wanted == status.stable:
         return stay(enter_phase(status, Phase.HEALTHY, seen.now), _format_serving(wanted))
     if wanted.name in status.rejected:
-        return stay(enter_phase(status, Phase.ROLLED_BACK, seen.now), status.message)
+        is_applied_again = get_code(status.message) == "Serving" and seen.rules >= PROOF_RULES
+        message = _format_rejected(status, wanted) if is_applied_again else status.message
+        return stay(enter_phase(status, Phase.ROLLED_BACK, seen.now), message)
     return None
+
+
+def _format_rejected(status: Status, wanted: Revision) -> Message:
+    text = (
+        f"{wanted.name} was rolled back earlier, so it gets no traffic; to try it again, run"
+        f" `sluice rollout retry {status.deployment}`"
+    )
+    return Message("StillRejected", text, revision=wanted.name)
 
 
 def start_attempt_if_changed(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -205,6 +217,16 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         text = f"Started evaluation {trying.attempt} with {format_model(candidate.uri)}"
     message = Message("RolloutStarted", text, attempt=trying.attempt, revision=candidate.name)
     return with_event(trying, seen.now, "RolloutStarted", message)
+
+
+def start_undo(spec: Spec, status: Status, seen: Observation) -> RuleResult:
+    """Reject stable, and start an attempt without steps for the undo target."""
+    target = find_previous_stable(status)
+    assert status.stable is not None
+    assert target is not None
+    leaving = replace(status, rejected=(*status.rejected, status.stable.name))
+    result = start_attempt(spec, leaving, target, seen)
+    return replace(result, status=replace(result.status, going_back=True))
 
 
 def prepare_candidate(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

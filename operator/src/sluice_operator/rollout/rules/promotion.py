@@ -9,7 +9,7 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation
 
-from sluice_operator.rollout.follow_up import start_follow_up
+from sluice_operator.rollout.follow_up import LATE_HARM, start_follow_up
 from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality
@@ -58,7 +58,10 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         ending = "the evaluation ended, and the version is recommended"
         result = f"{format_model(candidate.uri)} is recommended"
     cause = Message("AllStepsDone", ending)
-    baking = spec.rollback.bake > timedelta(0)
+    if status.is_undoing_harm:
+        cause = _format_undone(status)
+    # A bake could only return to the harmful model.
+    baking = spec.rollback.bake > timedelta(0) and not status.is_undoing_harm
     over = replace(
         enter_phase(status, Phase.BAKING if baking else Phase.HEALTHY, seen.now),
         stable=candidate,
@@ -67,14 +70,28 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         weight=0,
         mirror=0,
         going_back=False,
-        follow_up=start_follow_up(status, seen.now),
+        follow_up=start_follow_up(status, seen),
         previous_follow_up=status.follow_up if baking else None,
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(status, seen.now, Outcome.PROMOTED, cause, spec),
     )
+    if status.is_undoing_harm:
+        return with_event(over, seen.now, "Promoted", cause, warning=True)
     checks = _format_checks(spec, status, seen)
     message = Message("Promoted", f"{result}; {checks}", revision=candidate.name, checks=checks)
     return with_event(over, seen.now, "Promoted", message)
+
+
+def _format_undone(status: Status) -> Message:
+    assert status.stable is not None
+    assert status.follow_up is not None
+    name, restored = status.stable.name, status.follow_up.baseline
+    text = (
+        f"The promotion of {name} was undone, and {restored} serves again. If the labels were"
+        f" wrong, correct them and run `sluice rollout retry {status.deployment}`."
+        f" {status.follow_up.overturned}"
+    )
+    return Message(LATE_HARM, text, revision=name)
 
 
 def _format_checks(spec: Spec, status: Status, seen: Observation) -> str:

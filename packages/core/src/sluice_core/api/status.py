@@ -396,7 +396,16 @@ class FollowUpStatus(StatusModel):
     overturned: Text = ""
     """How these labels contradict the promotion. Empty while they do not."""
     harm_proven: bool = False
-    """Whether they prove harm, so that the finding stays until a user acts."""
+    """Whether they prove harm. The finding then stays until it is undone or accepted."""
+    undo_attempt: Count = 0
+    """The attempt that the operator started to restore the baseline. It starts only one."""
+    obstacle: Text = ""
+    """Why the model still serves despite proven harm."""
+
+    @property
+    def finding(self) -> str:
+        """The contradiction, after the reason why it was not undone."""
+        return f"{self.obstacle} {self.overturned}".strip()
 
 
 class AttemptStatus(StatusModel):

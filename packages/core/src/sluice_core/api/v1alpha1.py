@@ -69,6 +69,7 @@ __all__ = [
     "Model",
     "ModelDeployment",
     "OnInconclusive",
+    "OnLateHarm",
     "OnNoData",
     "OnTimeout",
     "PauseStep",
@@ -411,6 +412,15 @@ class TemplateRef(ApiModel):
     """Whether the template is namespaced or cluster-wide."""
 
 
+class OnLateHarm(StrEnum):
+    """What happens when labels prove harm after a promotion."""
+
+    UNDO = "Undo"
+    """Restore the previous model, if it is available and compatible."""
+    REPORT = "Report"
+    """Keep the model, and open an incident."""
+
+
 class Rollback(ApiModel):
     """Settings for rollback after a promotion."""
 
@@ -418,6 +428,8 @@ class Rollback(ApiModel):
     """Time after a promotion during which the old revision stays loaded and guardrails stay active.
     0s ends the rollout at once.
     """
+    on_late_harm: OnLateHarm | None = Field(default=None, repr=False)
+    """What happens when labels prove harm after the bake. The default is `Undo`."""
 
 
 class Spec(ApiModel):

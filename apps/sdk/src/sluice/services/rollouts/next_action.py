@@ -16,6 +16,7 @@ from sluice.services.rollouts.status import STOPPED, Snapshot, is_up_to_date
 from sluice.services.rollouts.view import (
     find_condition,
     is_change_rejected,
+    is_undoing_harm,
 )
 
 
@@ -62,7 +63,7 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
         yield NextAction(advice)
     if view["outage"] and view["phase"] != Phase.TERMINATING:
         yield NextAction("unless stable is restarting, fix the cause or apply a working model")
-    if view.get("followUp", {}).get("overturned"):
+    if view.get("followUp", {}).get("overturned") and not is_undoing_harm(view):
         if view["candidate"]:
             text = "let this rollout finish, or abort it and then undo the promotion"
             yield NextAction(text, ("rollout", "abort", name))

@@ -258,7 +258,13 @@ def _describe_ending(
         return
     model, code = _name(ending["revision"]), ending.get("code", "")
     if ending["outcome"] == Outcome.PROMOTED:
-        yield f"The promotion of {model} was undone by a user."
+        history = snapshot.body["status"]["history"]
+        later = (one for one in history if one["number"] > ending["number"])
+        undo: Object = next((one for one in later if one["outcome"] == Outcome.PROMOTED), {})
+        if undo.get("code") == "LateHarm":
+            yield name_models(snapshot.view, undo["cause"])
+        else:
+            yield f"The promotion of {model} was undone by a user."
     else:
         cause = CAUSES.get(code, "")
         if code == "GateHarm":

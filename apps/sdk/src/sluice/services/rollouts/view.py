@@ -269,10 +269,19 @@ def describe_concern(gate: Mapping[str, Any], accepted: Collection[str]) -> str:
     return f"{label} (accepted)" if f"{gate['name']}/{concern}" in accepted else label
 
 
+def is_undoing_harm(view: RolloutView) -> bool:
+    """Return whether an automatic undo is in progress."""
+    late = view.get("followUp", {})
+    return bool(late.get("undoAttempt")) and not late.get("obstacle")
+
+
 def describe_overturned(view: RolloutView) -> str:
     """Return how late labels contradict the last promotion, with both remedies, or ""."""
-    if not (finding := view.get("followUp", {}).get("overturned")):
+    late = view.get("followUp", {})
+    if not (finding := f"{late.get('obstacle', '')} {late.get('overturned', '')}".strip()):
         return ""
+    if is_undoing_harm(view):
+        return f"{name_models(view, finding)}. Sluice is restoring the previous model"
     if view.get("candidate"):
         return f"{name_models(view, finding)}. Abort the current rollout first, or let it finish"
     keep = f"To keep the model, run `sluice rollout accept {view['name']}`"
