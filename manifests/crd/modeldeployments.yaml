@@ -4803,7 +4803,9 @@ spec:
                         `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`,
                         `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvertedLabels`,
                         `ProvisionalLabels` or `ImmatureLabels`. Labels that do not pair give `DifferentRequestIds`,
-                        `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`.'
+                        `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`.
+                        `NoCommonPeriod` means that the counts of the two revisions could not be compared
+                        so far.'
                       type: string
                       maxLength: 128
                     concern:

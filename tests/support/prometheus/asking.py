@@ -26,10 +26,11 @@ def source_on(
     dialect: MetricNames = SELDON_V2,
     labels: Mapping[str, str] | None = None,
     warm_seconds: float = 0,
+    refresh_seconds: float = 0,
 ) -> PrometheusEvidence:
-    """A source without state, which fetches again for each query."""
+    """A source without state, which by default fetches again for each query."""
     api = PrometheusClient(PrometheusConfig(url="http://prometheus.test"), memory, memory.monotonic)
-    shared = PrometheusCache(api, refresh_seconds=0, warm_seconds=warm_seconds)
+    shared = PrometheusCache(api, refresh_seconds, warm_seconds=warm_seconds)
     return PrometheusEvidence(shared, dialect, labels)
 
 

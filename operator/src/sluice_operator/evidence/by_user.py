@@ -216,7 +216,9 @@ def build_window(question: GateQuery, window: Window, gains: Counter[str]) -> Wi
     else:
         stable, candidate = (_count_outcomes(question, column) for column in columns)
     by_user = not _is_limit(question)
-    return replace(window, stable=stable, candidate=candidate, table=table, by_user=by_user)
+    # One gateway process counts both revisions, so they have the same period.
+    window = replace(window, table=table, by_user=by_user, offset=None)
+    return replace(window, stable=stable, candidate=candidate)
 
 
 def _select_role(gains: Counter[str], role: str) -> Counter[str]:

@@ -14,6 +14,7 @@ from sluice_core.rules_version import SERVER_RULES
 from sluice_core.types import Arm, Observation, Verdict
 from sluice_judge.pair_evidence import READING_CONCERNS, Concern
 
+from sluice_operator.rollout.shared_outage import list_latest_errors
 from sluice_operator.rollout.status import Status
 
 MIN_SHARED_FAILURES = 3
@@ -67,7 +68,7 @@ def note_shared_failures(spec: Spec, before: Status, status: Status, seen: Obser
         for gate in spec.gates
         if gate.metric is Metric.ERROR_RATE and gate.name in status.gates
     }
-    arms = (one.evidence.stable for one in states.values())
+    arms = (*(one.evidence.stable for one in states.values()), *list_latest_errors(spec, seen))
     stable = max(arms, key=lambda one: one.total, default=Arm(total=0, bad=0))
     gates = dict(status.gates)
     for gate, state in states.items():

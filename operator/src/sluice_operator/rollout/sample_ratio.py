@@ -10,7 +10,7 @@ from sluice_operator.rollout.status import ALL_TRAFFIC, GateState, Status
 
 SETTLING_TIME = timedelta(seconds=30)
 """Time from the router's first report of a weight until counts reflect only that weight. It exceeds
-route propagation (seconds) and the Prometheus scrape interval (15 s).
+route propagation (seconds). The age of a window's counts is added to it.
 """
 
 
@@ -38,6 +38,8 @@ def add_expected_share(
     """Add the candidate's expected share to a SampleRatio window. Others are unchanged."""
     if state.test.metric != Metric.SAMPLE_RATIO:
         return window
+    if window.age and state.seen_at:
+        state = replace(state, seen_at=min(state.seen_at, seen.now - timedelta(seconds=window.age)))
     return replace(window, share=find_expected_share(status, state, seen))
 
 

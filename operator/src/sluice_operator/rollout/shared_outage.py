@@ -48,7 +48,14 @@ def is_stable_failing(spec: Spec, status: Status, seen: Observation) -> bool:
     outage = seen.serving.outages.get(status.stable.name)
     if outage is not None and outage.failed > outage.rejected:
         return True
-    return any(_is_failing(one.stable, MIN_REQUESTS) for one in _list_errors(spec, seen))
+    arms = (*(one.stable for one in _list_errors(spec, seen)), *list_latest_errors(spec, seen))
+    return any(_is_failing(arm, MIN_REQUESTS) for arm in arms)
+
+
+def list_latest_errors(spec: Spec, seen: Observation) -> list[Arm]:
+    """Return stable's newest errors, which a Relative gate counts later than an Absolute one."""
+    offsets = (one.offset for one in _list_errors(spec, seen))
+    return [one.latest for one in offsets if one and one.latest]
 
 
 def _list_errors(spec: Spec, seen: Observation) -> Iterator[Window]:

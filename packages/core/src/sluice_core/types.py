@@ -360,6 +360,24 @@ class Arm:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class ScrapeOffset:
+    """What is in doubt because the revisions of a window were scraped at different moments."""
+
+    nearby_bad: tuple[int, ...] = ()
+    """How many more of stable's requests may have been bad in the candidate's period, for each
+    latency boundary. Empty while stable's share of bad requests is steady.
+    """
+    is_unsteady: bool = False
+    """Whether only stable's counts have a shared incident, or Pods changed. It adds no safety."""
+    shift: int = 0
+    """SampleRatio: stable's estimated requests in the candidate's period, minus those counted."""
+    slack: int = 0
+    """SampleRatio: how far that estimate may be off, because the load changed."""
+    latest: Arm | None = None
+    """Stable's newest scrape, if it has bad requests and belongs to a later window."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Pairs:
     """Outcomes of labelled requests that both revisions served."""
 
@@ -460,6 +478,10 @@ class Window:
     """SampleRatio: the candidate's desired percentage throughout the window, set by the core. None
     if it changed during the window or was not yet applied.
     """
+    age: Annotated[float, Field(exclude_if=operator.not_)] = field(default=0.0, compare=False)
+    """SampleRatio: the seconds since the earliest counted request, if the counts arrive late."""
+    offset: Annotated[ScrapeOffset | None, Field(exclude_if=operator.not_)] = None
+    """Set if the two arms may have met different conditions."""
     by_user: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the arms count users instead of requests."""
     records: Annotated[tuple[Arm, Arm] | None, Field(exclude_if=operator.not_)] = None

@@ -27,7 +27,7 @@ from sluice_judge.multi_test import (
     select_counts,
     to_tuples,
 )
-from sluice_judge.ratio import RatioTest, ratio_factors
+from sluice_judge.ratio import RatioTest, add_nearby_bad, get_nearby_bad, ratio_factors
 from sluice_judge.sequential_test import EvidenceUpdate
 
 
@@ -66,6 +66,7 @@ def _with_edges(
     table = evidence.table or _empty(window.table.names)
     counts = select_counts(window.table, table.names)
     others = ratio_rows(counts[1:], window.stable, window.candidate)
+    others = add_nearby_bad(others, [get_nearby_bad(window, n + 1) for n in range(len(others))])
     before = pad_wealth(evidence.layers, len(others), COARSE)
     factors = _compute_factors(test, evidence, others)
     if test.detects_late_harm:  # the layers keep no counter, so each window uses up one entry

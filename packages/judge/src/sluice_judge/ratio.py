@@ -6,6 +6,7 @@ that affect both revisions therefore cancel. A window without bad requests, or w
 one revision, is counted but has no information about the ratio.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -62,6 +63,23 @@ def ratio_factors(counts: FloatArray, ratio: float, tilts: FloatArray) -> FloatA
     )
 
 
+def add_nearby_bad(counts: FloatArray, nearby: Sequence[int]) -> FloatArray:
+    """Add the bad requests that stable may have had, up to the candidate's share of bad ones.
+
+    Shapes: counts, result: (batch, 4), columns as those of `RatioTest`; nearby: (batch,).
+    """
+    if not any(nearby):
+        return counts
+    stable_total, stable_bad, total, bad = counts.T
+    excess = np.floor(bad * stable_total / np.maximum(total, 1.0)) - stable_bad
+    return np.column_stack((stable_total, stable_bad + np.clip(excess, 0.0, nearby), total, bad))
+
+
+def get_nearby_bad(window: Window, boundary: int = 0) -> int:
+    """Return `ScrapeOffset.nearby_bad` at a latency boundary, or for the arms."""
+    return sum(window.offset.nearby_bad[boundary : boundary + 1]) if window.offset else 0
+
+
 @dataclass(frozen=True, slots=True)
 class RatioTest(MixtureTest):
     """Counts: stable total, stable bad, candidate total, candidate bad."""
@@ -85,6 +103,11 @@ class RatioTest(MixtureTest):
     def samples(self, window: Window) -> int:
         """See `SequentialTest`."""
         return self.arms(window)[1].total
+
+    @override
+    def allow_for_offsets(self, counts: FloatArray, windows: Sequence[Window]) -> FloatArray:
+        """Assume that an incident in stable's neighbouring scrapes hit the candidate too."""
+        return add_nearby_bad(counts, list(map(get_nearby_bad, windows)))
 
     @override
     def harm(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:

@@ -4,12 +4,13 @@ A mismatch means that requests are lost, repeated or routed depending on the res
 are then compared on different requests.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 import numpy as np
 from sluice_core.message import Message
-from sluice_core.types import Arm, Window
+from sluice_core.types import Arm, ScrapeOffset, Window
 from typing_extensions import override
 
 from sluice_judge.counts import add_arms, counts_problem, describe_metric
@@ -22,6 +23,7 @@ from sluice_judge.ratio import lower_bound
 from sluice_judge.sequential_test import MixtureTest
 
 _WHOLE = 100
+_ALIGNED = ScrapeOffset()
 _GRID: FloatArray = np.concatenate((SPLIT_TILTS[:HALF], [1.0], SPLIT_TILTS[HALF:]))
 
 
@@ -40,7 +42,18 @@ class SampleRatioTest(MixtureTest):
     def counts(self, test: GateHypotheses, window: Window) -> tuple[float, ...]:
         """See `MixtureTest`."""
         stable, candidate = _arms(window)
-        return (stable.total, candidate.total, (window.share or 0) / _WHOLE)
+        offset = window.offset if window.offset and (stable.total or candidate.total) else _ALIGNED
+        if offset.is_unsteady:
+            return (0.0, 0.0, 0.0)
+        return (stable.total + offset.shift, candidate.total, (window.share or 0) / _WHOLE)
+
+    @override
+    def allow_for_offsets(self, counts: FloatArray, windows: Sequence[Window]) -> FloatArray:
+        """Move stable's requests towards the desired share, as far as a change of load allows."""
+        stable, candidate, share = counts.T
+        slack = np.array([(one.offset or _ALIGNED).slack for one in windows])
+        missing = candidate * (1.0 - share) / np.where(share > 0, share, 1.0) - stable
+        return np.column_stack((stable + np.clip(missing, -slack, slack), candidate, share))
 
     def samples(self, window: Window) -> int:
         """See `SequentialTest`."""

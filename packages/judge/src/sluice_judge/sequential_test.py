@@ -64,6 +64,10 @@ class MixtureTest(ABC):
     def counts(self, test: GateHypotheses, window: Window) -> tuple[float, ...]:
         """Return the window as one row of counts."""
 
+    def allow_for_offsets(self, counts: FloatArray, windows: Sequence[Window]) -> FloatArray:
+        """Return the counts that favour the candidate most, given each `Window.offset`."""
+        return counts
+
     @abstractmethod
     def harm(self, test: GateHypotheses, counts: FloatArray) -> FloatArray:
         """Return the log factors of the harm mixture."""
@@ -113,8 +117,9 @@ class MixtureTest(ABC):
         self, test: GateHypotheses, evidence: Sequence[Evidence], windows: Sequence[Window]
     ) -> list[EvidenceUpdate]:
         """See `SequentialTest`. A row's result is bit-identical at any batch size."""
-        counts = np.array([self.counts(test, window) for window in windows], dtype=np.float64)
-        factors, safe_factors = self.harm(test, counts), self.safe(test, counts)
+        plain = np.array([self.counts(test, window) for window in windows], dtype=np.float64)
+        counts = self.allow_for_offsets(plain, windows)
+        factors, safe_factors = self.harm(test, counts), self.safe(test, plain)
         harm = np.array([one.harm for one in evidence]) + factors
         wealth: dict[str, Iterable[Any]] = {"harm": rows(harm)}
         if test.max_burst:
@@ -122,6 +127,11 @@ class MixtureTest(ABC):
             wealth["bursts"] = rows(add_burst_sums(sums, self.select_series(counts), counts))
             if test.max_burst > 1:
                 factors, safe_factors = self.allow_for_bursts(test, counts, sums)
+                if counts is not plain:
+                    safe_factors = self.allow_for_bursts(test, plain, sums)[1]
+        # Dropping the losses too would favour a candidate whose failures come in bursts.
+        unsteady = [bool(one.offset and one.offset.is_unsteady) for one in windows]
+        safe_factors[unsteady] = np.minimum(safe_factors[unsteady], 0.0)
         safe = np.array([one.safe for one in evidence]) + safe_factors
         wealth["safe"] = rows(safe)
         if (below := self.harm_other_side(test, counts)) is not None:

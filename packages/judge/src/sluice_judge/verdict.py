@@ -11,6 +11,7 @@ from sluice_judge.feedback import describe_range_problem
 from sluice_judge.formatting import format_progress, format_proof
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.label import describe_mismatch
+from sluice_judge.no_evidence import describe_no_failures, describe_unused_counts
 from sluice_judge.pairs.assessment import assess
 from sluice_judge.pairs.findings import (
     describe_label_problem,
@@ -71,6 +72,7 @@ def explain(test: GateHypotheses, evidence: Evidence) -> str:
         text += f"; {evidence.design_effect:.1f} rows count as one, because they share their {unit}"
     found = assess(test, evidence)
     coverage = found.coverage or describe_scope(test, evidence)
+    coverage = coverage or describe_no_failures(test, evidence)
     text = "; ".join(filter(None, (text, found.need, found.period, coverage)))
     if evidence.paired and (lost := evidence.paired.earlier_loss):
         text += f"; earlier releases have used {lost:.3g} of the margin of {test.margin:g}"
@@ -96,6 +98,7 @@ def find_warning(test: GateHypotheses, evidence: Evidence) -> str:
         describe_sources(evidence)
         or describe_label_problem(test, evidence)
         or describe_range_problem(evidence)
+        or describe_unused_counts(test, evidence)
         or describe_bursts(test, evidence)
         or describe_change(test, evidence)
     )

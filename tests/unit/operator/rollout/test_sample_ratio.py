@@ -65,6 +65,12 @@ def test_a_window_that_began_before_the_routes_settled_is_skipped_without_an_out
     assert (state.cursor, state.error, state.blind_since) == ("after", "", None)
 
 
+@pytest.mark.parametrize(("age", "requests"), [(5.0, 100), (60.0, 0)])
+def test_late_counts_from_before_the_routes_settled_are_skipped(age, requests):
+    seen = sight()
+    assert counted(begun(), replace(seen, windows=(replace(seen.windows[0], age=age),))) == requests
+
+
 def test_a_route_mismatch_discards_the_window():
     other = Routes(weights={STABLE.name: 91, CANDIDATE.name: 9})
     assert counted(begun(), sight(routes=other)) == 0

@@ -13,6 +13,8 @@ from itertools import pairwise
 
 MAX_SCRAPE_MS = 10_000
 """The longest supported `scrape_timeout`. After it, a scrape is visible or has failed."""
+MAX_INTERVAL_MS = 60_000
+"""The longest supported `scrape_interval`."""
 STALE_MS = 90_000
 """After this long without a sample, a process is considered gone and a revision not scraped."""
 CACHED_MS = 300_000
@@ -28,7 +30,7 @@ Labels = tuple[tuple[str, str], ...]
 """Label names and values, sorted by name, without the metric name."""
 NO_TIMES: frozenset[int] = frozenset()
 _MAX_COUNT = 2.0**53
-_MISSING_RATIO = 1.5
+MISSING_RATIO = 1.5
 """How many times longer than usual a gap must be for a counter to have missed a scrape."""
 
 
@@ -109,6 +111,12 @@ class CounterGroup:
         before = max((t[-1] if t[-1] < newest else t[-2]) for t in ends if t[0] < newest)
         return min(t[-1] for t in ends if t[-1] >= before)
 
+    @property
+    def interval(self) -> int:
+        """The time between two scrapes. It is the longest supported one until that is known."""
+        times = max((series.times for series in self.members.values()), key=len)
+        return min((MAX_INTERVAL_MS, *(new - old for old, new in pairwise(times[-4:]))))
+
     def scrapes(self, after: int, until: int) -> list[int]:
         """Return the times of valid scrapes after `after`, up to and including `until`."""
         found: set[int] = set()
@@ -139,7 +147,7 @@ class CounterGroup:
         """
         others = (series for other, series in self.members.items() if other != name)
         gaps = (later - earlier for one in others for earlier, later in pairwise(one.times))
-        return scrape - before < _MISSING_RATIO * max(gaps, default=0)
+        return scrape - before < MISSING_RATIO * max(gaps, default=0)
 
     def has_labels(self, labels: Mapping[str, str]) -> bool:
         """Return whether the group has all of the given labels."""

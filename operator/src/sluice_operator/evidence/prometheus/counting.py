@@ -2,9 +2,10 @@
 
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from sluice_core.types import Arm
+from sluice_core.api.v1alpha1 import Metric
+from sluice_core.types import Arm, ScrapeOffset
 
 from sluice_operator.evidence.latency_buckets import describe_missing_edge
 from sluice_operator.evidence.prometheus.client import PrometheusClient, format_time
@@ -24,7 +25,8 @@ from sluice_operator.evidence.prometheus.increase import (
     last_complete_time,
 )
 from sluice_operator.evidence.prometheus.metric_names import BUCKET, SEPARATOR
-from sluice_operator.evidence.prometheus.queries import CounterQuery, LatencyQuery
+from sluice_operator.evidence.prometheus.periods import Counts, Period, Processes
+from sluice_operator.evidence.prometheus.queries import CounterQuery, ErrorQuery, LatencyQuery
 from sluice_operator.evidence.prometheus.response import (
     LabelInterner,
     NoRequestsError,
@@ -55,6 +57,19 @@ class SampleHistory:
     """Labels that every queried series must have."""
     warm_ms: int = 0
     """How long Prometheus must have scraped before counting begins."""
+    metric: str = ""
+    """The metric of the gate, which decides what a comparison of two revisions counts."""
+
+    def measure(self, gained: Gains) -> Counts:
+        """Return the counts that the gate compares."""
+        query = self.query
+        if isinstance(query, LatencyQuery):
+            return Counts(query.arm(gained).total, query.slow(gained))
+        if isinstance(query, ErrorQuery):
+            arm = query.count_requests(gained).to_arm(self.metric)
+        else:
+            arm = query.arm(gained)
+        return Counts(arm.total, (arm.bad,))
 
     def recent_counters(self) -> CountersByRevision:
         """Return the recent counters of each revision.
@@ -162,6 +177,10 @@ class CountResult:
     """The counts by revision."""
     gains: Mapping[str, Gains] = field(default_factory=dict)
     """The increases by revision and by the label in which the counters differ."""
+    offset: ScrapeOffset | None = None
+    """See `Window.offset`."""
+    age: float = 0.0
+    """See `Window.age`."""
 
 
 def start_counting(history: SampleHistory) -> CountResult:
@@ -193,8 +212,42 @@ def continue_counting(history: SampleHistory, cursor: Cursor) -> CountResult:
     arms, end = history.counters_since(cursor)
     for name, groups in arms.items():
         require_recent_samples(name, groups, history, cursor)
-    until = min(end, last_complete_time(tuple(arms.values()), history.snapshot.newest))
-    return count_until(history, cursor, arms, until)
+    complete = min(end, last_complete_time(tuple(arms.values()), history.snapshot.newest))
+    period = build_period(history, cursor, arms)
+    until, offset = choose_end(history, period, complete)
+    begin = period.find_begin() if period and period.is_split else history.snapshot.now
+    found = count_until(history, cursor, arms, until)
+    return replace(found, offset=offset, age=(history.snapshot.now - begin) / 1000)
+
+
+def build_period(
+    history: SampleHistory,
+    cursor: Cursor,
+    arms: CountersByRevision,
+    bad_arms: CountersByRevision | None = None,
+) -> Period | None:
+    """Return the scrapes to compare, or None if the gate counts one revision."""
+    if len(arms) == 1:
+        return None
+    stable, candidate = (
+        Processes(arms[name], history.measure, bad_arms[name] if bad_arms else None)
+        for name in history.revisions
+    )
+    is_split = history.metric == Metric.SAMPLE_RATIO
+    return Period(stable=stable, candidate=candidate, start=cursor.at, is_split=is_split)
+
+
+def choose_end(
+    history: SampleHistory, period: Period | None, complete: int
+) -> tuple[int, ScrapeOffset | None]:
+    """Return where a window ends. It does not wait for scrapes that have stopped."""
+    assert history.snapshot.newest is not None
+    if period is None:
+        return complete, None
+    until, offset = period.choose_end(complete, history.snapshot.newest)
+    if until <= period.start < complete < history.snapshot.now - STALE_MS:
+        return complete, ScrapeOffset(is_unsteady=True)
+    return until, offset
 
 
 def count_until(

@@ -5,13 +5,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from sluice_core.errors import SpecError
-from sluice_core.types import Arm, Counters
+from sluice_core.types import Arm, Counters, ScrapeOffset
 
 from sluice_operator.evidence.prometheus.counters import MAX_SCRAPE_MS
 from sluice_operator.evidence.prometheus.counting import (
     CountersByRevision,
     CountResult,
     SampleHistory,
+    build_period,
+    choose_end,
     count_until,
     require_recent_samples,
     start_counting,
@@ -53,6 +55,7 @@ class CustomCountResult:
 
     cursor: CustomCounterCursor
     arms: Mapping[str, Arm]
+    offset: ScrapeOffset | None = None
 
 
 def parse_counters(counters: Counters) -> tuple[CustomCounterQuery, CustomCounterQuery]:
@@ -94,15 +97,17 @@ def continue_counting_custom(
     for name, groups in arms.items():
         require_recent_samples(name, groups, total, cursor.total)
     bad_arms, bad_end = _bad_since(bad, cursor.bad, end)
-    until = min(
+    complete = min(
         *(end, bad_end, last_complete_time(tuple(arms.values()), total.snapshot.newest)),
         _complete_until(bad_arms, total.snapshot.newest),
     )
+    until, offset = choose_end(total, build_period(total, cursor.total, arms, bad_arms), complete)
     every = count_until(total, cursor.total, arms, until)
     failed = count_until(bad, cursor.bad, bad_arms, until) if until > cursor.bad.at else None
     return CustomCountResult(
         cursor=CustomCounterCursor(total=every.cursor, bad=failed.cursor if failed else cursor.bad),
         arms={name: _combine(name, arm, failed) for name, arm in every.arms.items()},
+        offset=offset,
     )
 
 

@@ -233,12 +233,12 @@ class PrometheusEvidence:
         return watch.find_outage(revision, self._labels)
 
     def _window(self, question: GateQuery, known: dict[tuple[object, ...], CountResult]) -> Window:
-        """Return a gate's window. Gates with the same query and cursor share their counts."""
+        """Return a gate's window. Gates with the same metric and cursor share their counts."""
         try:
             if question.metric == Metric.COUNTERS:
                 return self._count_custom(question)
             query = self._build_query(question)
-            same = (query, counted_revisions(question), question.cursor)
+            same = (query, question.metric, counted_revisions(question), question.cursor)
             found = known.get(same) or self._count(question, query)
             known[same] = found
             return self._to_window(question, query, found)
@@ -302,6 +302,8 @@ class PrometheusEvidence:
             stable=stable,
             candidate=candidate,
             table=table,
+            offset=found.offset,
+            age=found.age,
         )
 
     def _bin_table(self, revision: str, gained: Mapping[str, int]) -> CategoryCounts:
@@ -349,6 +351,7 @@ class PrometheusEvidence:
             cursor=found.cursor.text,
             stable=found.arms.get(question.stable),
             candidate=found.arms.get(question.candidate),
+            offset=found.offset,
         )
 
     def _count(self, question: GateQuery, query: CounterQuery) -> CountResult:
@@ -368,6 +371,7 @@ class PrometheusEvidence:
             labels=labels,
             common_labels=self._prometheus.labels,
             warm_ms=self._prometheus.warm_ms,
+            metric=question.metric,
         )
 
     def _require_samples(self, history: SampleHistory) -> None:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from typing_extensions import override
 
 from sluice_operator.evidence.by_user import GatewayCounts
-from sluice_operator.evidence.prometheus.counters import STALE_MS, CounterGroup
+from sluice_operator.evidence.prometheus.counters import MAX_INTERVAL_MS, STALE_MS, CounterGroup
 from sluice_operator.evidence.prometheus.counting import SampleHistory, continue_counting
 from sluice_operator.evidence.prometheus.increase import (
     Cursor,
@@ -22,8 +22,6 @@ from sluice_operator.evidence.prometheus.source import PrometheusCache
 GATEWAY_USERS = MetricFamily(
     metric="envoy_http_lua_sluice_users", revision="rollout", outcome="count"
 )
-_REPLICA_GONE_MS = 60_000
-"""The longest supported scrape interval."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +82,7 @@ def _read_totals(group: CounterGroup) -> Counter[str]:
 
 def _choose_replica(groups: Sequence[CounterGroup], chosen: str, since: int) -> CounterGroup:
     """Keep the chosen replica while it is scraped and gets requests, or else take the busiest."""
-    recent = max(group.newest for group in groups) - _REPLICA_GONE_MS
+    recent = max(group.newest for group in groups) - MAX_INTERVAL_MS
     return max(
         groups,
         key=lambda group: (

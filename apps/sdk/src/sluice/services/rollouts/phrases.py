@@ -110,6 +110,7 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     "OtherGates": ("within its margin, but other gates still need labels", ""),
     "NoRequests": ("no online requests yet, and batches do not count", ""),
     "HarmSuspected": ("needs more data, because recent results suggest harm", ""),
+    "NoCommonPeriod": ("no evidence yet, because the revisions' counts cover no common period", ""),
     "DominantUser": (
         "one user sends 20% or more of the requests",
         "set x-sluice-user to the end user, or omit the header for that caller",
