@@ -88,7 +88,7 @@ def test_repeated_headers_in_concatenated_files_are_not_labels(ledger, tmp_path)
 
 @pytest.mark.parametrize(
     ("labels", "total"),
-    [("1000,50 1.234 1.234,5", 3469.0), ("0.5 1.234 1,234", 1235.734), ("7 1.234 8", 16.234)],
+    [("1000,50 1.234 1.234,5", 3469.0), ("0.5 1.234 1,234", 1235.734), ("7 1.2340 8", 16.234)],
 )
 def test_ambiguous_separators_follow_the_other_numbers_of_the_file(tmp_path, labels, total):
     lines = (f"r{number};{label}" for number, label in enumerate(labels.split()))

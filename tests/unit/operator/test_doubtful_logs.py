@@ -209,8 +209,8 @@ def test_a_table_with_mistakes_names_them(site, client, tmp_path):
     with pytest.raises(sluice.SluiceError, match="no version '3'"):
         client.import_logs("fraud", path)
     assert not read_rows(site)
-    path.write_text(f"{rows}a,2,maybe,yes\na,1,0,no\n")
-    with raises(sluice.InvalidInputError, "RecordsRejected", "log.csv:3", "maybe"):
+    path.write_text(f"{rows}a,2,NaN,yes\na,1,0,no\n")
+    with raises(sluice.InvalidInputError, "RecordsRejected", "log.csv:3", "NaN"):
         client.import_logs("fraud", path)
 
 
@@ -229,11 +229,11 @@ def test_the_candidate_can_be_logged_before_the_baseline(site):
     ("table", "code", "text"),
     [
         ("score\na,0.5\nb,87.5", "InvalidValue", "log.csv:3: the score 87.5"),
-        ("score\na,50%\nb,87%", "InvalidValue", "log.csv:2: the score '50%'"),
+        ("prediction\na,1\nb,fraud", "InvalidValue", "log.csv:3: the prediction 'fraud'"),
         ("row,prediction\na,1,0\na,2,1", "OneBasedRowIndex", "starts at 1"),
         ("prediction\n1234567890123450000,0\n1234567890123460000,1", "RoundedId", "spreadsheet"),
     ],
-    ids=["percentages", "percent-signs", "one-based", "rounded-ids"],
+    ids=["percentages", "other-names", "one-based", "rounded-ids"],
 )
 def test_a_table_that_would_be_misread_stores_nothing(site, client, tmp_path, table, code, text):
     site.apply()
@@ -245,10 +245,12 @@ def test_a_table_that_would_be_misread_stores_nothing(site, client, tmp_path, ta
 
 def test_a_table_can_have_decimal_commas_and_users_that_pandas_saved(site, client, tmp_path):
     site.apply()
-    (path := tmp_path / "log.csv").write_text("request_id;score;user\na;1,000;7.0\nb;0,250;\n")
-    assert client.import_logs("fraud", path, version=1) == LogStats(sent=2)
+    (path := tmp_path / "log.csv").write_text(
+        "request_id;score;user\na;1,000;7.0\nb;25%;\nc;0,250;\n"
+    )
+    assert client.import_logs("fraud", path, version=1) == LogStats(sent=3)
     site.ledger.erase_subjects([digest_user("7")])
-    assert read_rows(site) == [("b", 0, "0", 0.75)]
+    assert read_rows(site) == [("b", 0, "0", 0.75), ("c", 0, "0", 0.75)]
 
 
 def test_a_table_that_is_logged_again_reports_its_duplicates(site, client, tmp_path, caplog):

@@ -21,7 +21,7 @@ SHIFTED = ROWS.region.shift()
 
 
 def compare(data=ROWS, **options):
-    return sluice.compare(data, **CLASSES | options)
+    return sluice.compare(data, **CLASSES | {"time": "none"} | options)
 
 
 def with_total(columns):

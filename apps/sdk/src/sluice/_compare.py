@@ -45,6 +45,7 @@ def compare(
         candidate: The new model's predictions, of the same kind.
         label: The true outcomes. Unknown ones may be missing.
         time: The date or time of each row. Rows of one day then do not count as independent.
+            Defaults to a column or an index of dates. Pass `"none"` to ignore them.
         group: What related rows share, such as a customer or a store.
         weight: How much each row counts, such as the amount of a payment.
         segments: Columns whose values are also judged separately, or a dict of arrays.

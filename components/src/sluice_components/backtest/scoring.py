@@ -131,19 +131,19 @@ class _Backtest:
 
         def read(keep: tuple[str, ...] | None) -> SourceRows:
             batch = self._batch.model_copy(update={"keep": keep})
-            return read_rows(
-                batch, candidate.training, candidate.inputs, self.pieces, lambda _: None, job.base
-            )
+            training, inputs = candidate.training, candidate.inputs
+            return read_rows(batch, training, inputs, self.pieces, lambda _: None, job.base, used)
 
-        with suppress(SourceError):
-            return read(None)
-        self.pieces = LocalPieces(self._stack.enter_context(open_spool()))
         names = [job.label, job.time, job.group, job.weight, *job.segments]
         names += list_label_columns(self._pair)
         for one in self.models:
             names += [*one.training.list_required(one.inputs), *one.training.list_optional()]
             names += [one.matcher.group, *(column.name for column in one.matcher.columns)]
-        return read(tuple(dict.fromkeys(filter(None, names))))
+        used = tuple(dict.fromkeys(filter(None, names)))
+        with suppress(SourceError):
+            return read(None)
+        self.pieces = LocalPieces(self._stack.enter_context(open_spool()))
+        return read(used)
 
     def score_traffic(self, ledger: Ledger, deployment: str) -> ScoredRows:
         """Read and score the recorded inputs."""

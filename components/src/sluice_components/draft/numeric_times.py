@@ -1,4 +1,4 @@
-"""Detection of times that are written as numbers: Unix time, and dates such as 20240131."""
+"""Detection of times that are written as numbers: Unix time, 20240131, or a spreadsheet's 45322."""
 
 from collections import Counter
 from dataclasses import replace
@@ -6,10 +6,10 @@ from typing import Final
 
 import numpy as np
 import pyarrow.compute as pc
-from sluice_package.portable.time_text import UNIX_UNITS
+from sluice_package.portable.time_text import SPREADSHEET_DAYS, UNIX_UNITS
 from sluice_package.schema import ColumnType
 
-from sluice_components.draft.names import is_label_name, is_quantity_name, is_time_name
+from sluice_components.draft.names import is_label_name, is_quantity_name, is_time_name, split_words
 from sluice_components.draft.sample import Sample
 from sluice_components.table.clocks import find_unix_units
 from sluice_components.table.convert import convert_column
@@ -28,9 +28,17 @@ def recognize_times(profile: TableProfile, target: str | None) -> TableProfile:
     """Return the profile with the type `timestamp` for the numeric columns that hold times."""
     sample, columns = Sample(profile), []
     for column in profile.columns:
-        is_time = column.name != target and _looks_like_time(sample, column)
+        is_time = column.name != target and (_has_days(column) or _looks_like_time(sample, column))
         columns.append(_to_time(profile, column) if is_time else column)
     return replace(profile, columns=tuple(columns))
+
+
+def _has_days(column: ColumnProfile) -> bool:
+    """Return whether a column of dates has the day numbers of a spreadsheet."""
+    first, end = SPREADSHEET_DAYS
+    is_named = split_words(column.name)[-1:] in (["date"], ["day"], ["datetime"], ["timestamp"])
+    is_in_range = first <= (column.minimum or 0) and (column.maximum or 0) < end
+    return is_named and is_in_range and not is_quantity_name(column.name)
 
 
 def _looks_like_time(sample: Sample, column: ColumnProfile) -> bool:

@@ -74,7 +74,7 @@ class InputReader:
         stated = training.inherit_cells(source)
         evidence = collect_evidence(partial(_map_pieces, rows), self._types, stated)
         self._formats = {
-            name: one.settle(training.inherit_cells(source, name)) for name, one in evidence.items()
+            name: training.settle_cells(source, name, one) for name, one in evidence.items()
         }
         contract = {column.name: column for column in (*training.columns, *inputs)}
         self._restorers = {

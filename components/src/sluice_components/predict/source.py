@@ -78,8 +78,11 @@ def read_rows(
     pieces: Pieces,
     on_rows: Callable[[int], None],
     base: str = "",
+    optional: Sequence[str] = (),
 ) -> SourceRows:
     """Copy the kept columns and the model's inputs into `pieces`.
+
+    The `optional` columns get these names if the header spells them differently.
 
     Raises:
         SourceError: The source is missing, corrupt or empty, changes while it is read, or lacks an
@@ -98,6 +101,7 @@ def read_rows(
             training=training,
             needed=needed,
             others=others,
+            optional=[*optional, *subject, *training.list_optional()],
             has_several=len(files) > 1,
             needs_digests=bool(job.model.deployment),
         )
@@ -147,6 +151,7 @@ class _FileReader:
     training: TrainingSource
     needed: Sequence[str]
     others: Sequence[str] | None
+    optional: Sequence[str]
     has_several: bool
     needs_digests: bool
 
@@ -155,7 +160,7 @@ class _FileReader:
         for file in files:
             layout = self.training.inherit_layout(self.source, file, self.needed)
             stored, rows = set[str](), 0
-            for piece in iter_pieces(file, layout, self.needed, self.others):
+            for piece in iter_pieces(file, layout, self.needed, self.others, self.optional):
                 stored.update(piece.column_names)
                 types.add(piece)
                 add(piece)

@@ -17,12 +17,15 @@ from sluice_components.predict.spellings import CellRestorer
 from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target
+from sluice_components.table.convert import SettledFormat
 from sluice_components.table.file import TableFile, read_head
 from sluice_components.table.format import FileType
 from sluice_components.table.layout import find_encoding
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import choose_type, find_places, open_table
+from sluice_components.table.settle import ColumnEvidence
 from sluice_components.table.spellings import OMITTED, to_settings
+from sluice_components.table.units import keep_trained_unit
 
 _NUMBER_KEYS: Final = frozenset({"decimal", "thousands"})
 _CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing", "timezone"}
@@ -102,6 +105,14 @@ class TrainingSource(BaseModel):
         spelling = find_spelling(self.spellings, column)
         trained = to_settings(spelling) if spelling else dict(self.source)
         return _fill(source, {key: trained[key] for key in keys & trained.keys()})
+
+    def settle_cells(self, source: Source, column: str, evidence: ColumnEvidence) -> SettledFormat:
+        """Return a column's format. An input must have the unit that it had in training."""
+        found = evidence.settle(self.inherit_cells(source, column))
+        inputs = {one.name for one in self.columns} - {self.target and self.target.column}
+        if column not in inputs or not (spelling := find_spelling(self.spellings, column)):
+            return found
+        return found.model_copy(update={"unit": keep_trained_unit(found.unit, spelling.symbols)})
 
     def build_restorer(self, column: Column) -> CellRestorer:
         """Return the object that restores a column's cells to their spelling in training."""

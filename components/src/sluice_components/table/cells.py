@@ -15,11 +15,11 @@ import pyarrow.compute as pc
 from sluice_package.portable.number_text import NOTATION, SPACED, SPACER, STYLES
 from sluice_package.portable.time_text import DATE_PARTS, NAMED_UTC, UNIX_UNITS, has_zone_in_pattern
 
-from sluice_components.table.clocks import read_unix_times, to_utc
+from sluice_components.table.clocks import read_day_numbers, read_unix_times, split_zones, to_utc
 from sluice_components.table.format import NumberStyle
 from sluice_components.table.times import ZONE_PATTERN
 
-_ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in NOTATION), SPACED))
+ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in NOTATION), SPACED))
 _DATE: Final = r"^([0-9]{1,2})([./-])([0-9]{1,2})[./-]([0-9]{4}|[0-9]{2})(?:[ T].*)?$"
 _ISO: Final = r"^[0-9]{4}(?:-?[0-9]{1,2}(?:-?[0-9]{1,2}(?:[ T].*)?)?)?$"
 _ISO_BASIC: Final = r"^[12][0-9]{3}(?:0[1-9]|1[0-2])[0-3][0-9]T[0-2][0-9][0-5][0-9]"
@@ -162,7 +162,7 @@ def is_date_like(text: pa.ChunkedArray) -> pa.ChunkedArray:
 
 def strip_notation(text: pa.ChunkedArray) -> pa.ChunkedArray:
     """Remove currencies, percent signs and grouping spaces, and write negatives with a minus."""
-    if not pc.any(pc.match_substring_regex(text, _ANY_NOTATION)).as_py():
+    if not pc.any(pc.match_substring_regex(text, ANY_NOTATION)).as_py():
         return text
     for pattern, plain in NOTATION:
         text = pc.replace_substring_regex(text, pattern, plain)
@@ -195,6 +195,21 @@ def to_moments(
         last_year: The latest year that two digits can mean, or None for strptime's 2068.
         timezone: The zone of the times that state none. Defaults to UTC.
     """
+    found = _read_written(text, dates, last_year, timezone)
+    if found.null_count == text.null_count:
+        return found
+    rest = pc.if_else(found.is_null(), text, None)
+    for zone, local in () if "%" in (dates or "") else split_zones(rest):
+        found = pc.coalesce(found, _read_written(local, dates, last_year, zone))
+    if dates in UNIX_UNITS:
+        return found
+    days = read_day_numbers(rest)
+    return pc.coalesce(found, to_utc(days, timezone) if timezone else days)
+
+
+def _read_written(
+    text: pa.ChunkedArray, dates: str | None, last_year: int | None, timezone: str | None
+) -> pa.ChunkedArray:
     unit = UNIX_UNITS.get(dates or "")
     if unit is None and "%" in (dates or ""):  # a pattern can have only digits too
         found = _read_calendar(text, dates, last_year, timezone)

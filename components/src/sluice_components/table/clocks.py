@@ -1,5 +1,6 @@
-"""Convert columns of Unix times and of local times to UTC."""
+"""Convert columns of Unix times, spreadsheet day numbers and local times to UTC."""
 
+from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any, Final
 from zoneinfo import ZoneInfo
@@ -8,7 +9,15 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_package.portable.number_text import PLAIN
-from sluice_package.portable.time_text import COMPACT_HOUR, UNIX_RANGE, UNIX_UNITS
+from sluice_package.portable.time_text import (
+    COMPACT_HOUR,
+    NAMED_ZONE,
+    SPREADSHEET_DAYS,
+    SPREADSHEET_EPOCH,
+    UNIX_RANGE,
+    UNIX_UNITS,
+    list_zones,
+)
 
 from sluice_components.table.times import drop_far_times
 
@@ -34,6 +43,24 @@ def read_unix_times(text: pa.ChunkedArray, unit: int | None) -> pa.ChunkedArray:
     exact = ticks * np.maximum(10**6 // np.maximum(units, 1), 1) // np.maximum(units // 10**6, 1)
     micros = np.where(is_whole, exact, np.where(is_valid, scaled, 0).round().astype(np.int64))
     return drop_far_times(pa.chunked_array([pa.array(micros, pa.timestamp("us"), mask=~is_valid)]))
+
+
+def read_day_numbers(text: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Parse the day numbers of spreadsheets as local times, with null for other cells."""
+    days = pc.if_else(pc.match_substring_regex(text, PLAIN), text, None).cast(pa.float64())
+    is_valid = (SPREADSHEET_DAYS[0] <= np.asarray(days)) & (np.asarray(days) < SPREADSHEET_DAYS[1])
+    millis = np.rint((np.where(is_valid, days, 0) - SPREADSHEET_EPOCH) * 86_400_000)
+    micros = millis.astype(np.int64) * 1000
+    return pa.chunked_array([pa.array(micros, pa.timestamp("us"), mask=~is_valid)])
+
+
+def split_zones(text: pa.ChunkedArray) -> Iterator[tuple[str, pa.ChunkedArray]]:
+    """Yield each time zone that cells name, and their local times with null for other cells."""
+    if not pc.any(pc.match_substring_regex(text, ":[0-9.]+ .*[A-Za-z]/")).as_py():
+        return
+    local, zones = pc.extract_regex(text, NAMED_ZONE).flatten()
+    for zone in list_zones().intersection(zones.unique().to_pylist()):
+        yield zone, pc.if_else(pc.equal(zones, zone), local, None)
 
 
 def find_unix_units(numbers: Any) -> Any:

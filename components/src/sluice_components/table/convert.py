@@ -8,11 +8,10 @@ with the source's settings as the fallback.
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 
-import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_ledger.label_parser import FALSE, TRUE
-from sluice_package.portable.number_text import AMBIGUOUS
+from sluice_package.portable.number_text import AMBIGUOUS, PLAIN
 from sluice_package.portable.time_text import LAST_SURE_YEAR
 from sluice_package.schema import ColumnType
 
@@ -29,6 +28,7 @@ from sluice_components.table.cells import (
 from sluice_components.table.clocks import to_utc
 from sluice_components.table.format import NumberStyle, TableFormat
 from sluice_components.table.times import drop_far_times
+from sluice_components.table.units import ANY_UNIT, choose_unit, count_units, find_other_units
 
 _TRUE, _FALSE = pa.array(sorted(TRUE)), pa.array(sorted(FALSE))
 _BOOLEAN_WORDS = "true/false, t/f, yes/no, y/n, 1/0 or 1.0/0.0"
@@ -50,6 +50,9 @@ class Converted:
 
 class SettledFormat(TableFormat):
     """A format inferred from a whole column, which individual chunks must not override."""
+
+    unit: str | None = None
+    """The result of `choose_unit`. Cells in another unit are unreadable."""
 
 
 def convert_column(
@@ -126,7 +129,18 @@ def _values(column: pa.ChunkedArray, wanted: ColumnType, written: TableFormat) -
         is_local = wanted is ColumnType.TIMESTAMP and not getattr(column.type, "tz", None)
         zone = written.timezone if is_local else None
         return to_utc(direct(column), zone) if zone else direct(column)
-    return _FROM_TEXT[wanted](_without_blanks(to_text(column), wanted), written)
+    text = _without_blanks(to_text(column), wanted)
+    is_number = wanted in {ColumnType.INTEGER, ColumnType.FLOAT}
+    return _FROM_TEXT[wanted](_drop_other_units(text, written) if is_number else text, written)
+
+
+def _drop_other_units(text: pa.ChunkedArray, written: TableFormat) -> pa.ChunkedArray:
+    if isinstance(written, SettledFormat):
+        unit = written.unit
+    else:
+        has_units = pc.any(pc.match_substring_regex(text, ANY_UNIT)).as_py()
+        unit = choose_unit(count_units(text)) if has_units else None
+    return text if unit is None else pc.if_else(find_other_units(text, unit), None, text)
 
 
 def _kind(given: pa.DataType) -> str:
@@ -267,9 +281,7 @@ def _plain_numbers(text: pa.ChunkedArray, written: TableFormat, open_sign: str) 
 
 
 def _to_floats(text: pa.ChunkedArray) -> pa.ChunkedArray:
-    texts: pd.Series[str] = text.to_pandas()
-    numbers = pd.to_numeric(texts, errors="coerce").astype("float64")
-    return _finite(_chunked(pa.array(numbers, from_pandas=True)))
+    return _finite(pc.if_else(pc.match_substring_regex(text, PLAIN), text, None))
 
 
 def _booleans(text: pa.ChunkedArray, _: TableFormat) -> pa.ChunkedArray:

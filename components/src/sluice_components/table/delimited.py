@@ -25,6 +25,7 @@ from sluice_components.table.file import (
 )
 from sluice_components.table.layout import BLANKS, Layout
 from sluice_components.table.quoted_lines import refuse_quoted_lines
+from sluice_components.table.totals import StreamWithoutTotals
 
 _BLOCK_BYTES: Final = 2**24
 _BLOCK_ROWS: Final = 2**16
@@ -102,14 +103,14 @@ def iter_line_numbers(file: TableFile, layout: Layout) -> Generator[NDArray[np.i
 
 @contextmanager
 def open_text(file: TableFile, layout: Layout) -> Iterator[Any]:
-    """Open a file as UTF-8 text, without the spaces that precede opening quotes."""
+    """Open a file as UTF-8 text, without its totals and the spaces before opening quotes."""
     with open_content(file) as content:
         is_utf8 = layout.encoding.lower() in _UTF8
-        stream = content if is_utf8 else Utf8Stream(content, layout.encoding)
+        stream: Any = content if is_utf8 else Utf8Stream(content, layout.encoding)
         if layout.has_late_quotes:
-            yield ConvertedStream(stream, _QuoteShifter(layout.separator).convert)
-        else:
-            yield stream
+            stream = ConvertedStream(stream, _QuoteShifter(layout.separator).convert)
+        is_aligned = layout.separator == BLANKS
+        yield stream if is_aligned else StreamWithoutTotals(stream, layout.separator)
 
 
 def _mark_end(stream: Any, file: TableFile, layout: Layout) -> ConvertedStream:

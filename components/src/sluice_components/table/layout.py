@@ -14,6 +14,8 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
+from sluice_package.portable.fields import fold_name
+
 from sluice_components.errors import SourceError
 from sluice_components.table.file import HEAD_BYTES, TableFile, format_size, open_content, read_head
 from sluice_components.table.format import TableFormat
@@ -23,7 +25,6 @@ BLANKS: Final = " "
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _ROWS: Final = 500
 _TITLE_ROWS: Final = 10
-_NAME_GAPS: Final = re.compile(r"[\s_-]")
 _BOMS: Final = (
     (codecs.BOM_UTF8, "utf-8-sig"),
     (codecs.BOM_UTF32_LE, "utf-32"),
@@ -209,9 +210,20 @@ def find_header(rows: Sequence[Row], expected: Collection[str] = ()) -> tuple[in
     return first, not _looks_like_data(rows[first], rows[first + 1 :], places)
 
 
-def fold_name(name: str) -> str:
-    """Normalize a column name, so that `Request ID`, `request-id` and `request_id` are equal."""
-    return _NAME_GAPS.sub("", name).casefold()
+def respell_header(header: Sequence[str], wanted: Collection[str]) -> list[str]:
+    """Return a header with the wanted spelling of names such as `UNIT PRICE` for `unit_price`.
+
+    An exact match takes precedence, and a name that matches several columns matches none.
+    """
+    if not (lacking := {fold_name(one): one for one in sorted({*wanted}.difference(header))}):
+        return list(header)
+    exact = set(wanted)
+    keys = [None if one in exact else fold_name(one) for one in header]
+    counts = Counter(keys)
+    return [
+        lacking.get(key, one) if key and counts[key] == 1 else one
+        for one, key in zip(header, keys, strict=True)
+    ]
 
 
 def _find_named_row(rows: Sequence[Row], expected: Collection[str]) -> int | None:

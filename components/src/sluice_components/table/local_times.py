@@ -8,6 +8,9 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
+from sluice_package.portable.time_text import NAMED_ZONE
+
+from sluice_components.table.clocks import split_zones
 
 _OFFSET: Final = (
     r":[0-9.,]+ ?(?:[AP]M ?)?(?:UTC|GMT)?"
@@ -32,23 +35,31 @@ def find_offsets(
         timezone: The zone of the cells that state none, or that state UTC.
     """
     own = getattr(cells.type, "tz", None)
-    offsets = np.zeros(len(times))
-    if zone := timezone if own in _UTC else own:
+    offsets = _find_zone_offsets(times, timezone if own in _UTC else own)
+    if not pa.types.is_string(cells.type):
+        return offsets
+    if _has_match(cells, _OFFSET):
+        written = _read_offsets(cells)
+        offsets = np.where(written == 0, offsets, written)
+    for zone, local in split_zones(cells) if _has_match(cells, NAMED_ZONE) else ():
+        offsets = np.where(local.is_valid(), _find_zone_offsets(times, zone), offsets)
+    return offsets
+
+
+def _find_zone_offsets(times: NDArray[np.float64], zone: str | None) -> NDArray[np.float64]:
+    if zone:
         seconds = np.nan_to_num(times).clip(-_FARTHEST, _FARTHEST).astype(np.int64)
         places, quarters = pd.factorize(seconds // _QUARTER_HOUR)
         utc = pd.to_datetime(quarters * _QUARTER_HOUR, unit="s")
         with suppress(KeyError, ValueError):  # a file can name an unknown zone
             local = utc.tz_localize("UTC").tz_convert(zone).tz_localize(None)
-            offsets = (local - utc).total_seconds().to_numpy()[places]
-    if pa.types.is_string(cells.type) and _has_offsets(cells):
-        written = _read_offsets(cells)
-        offsets = np.where(written == 0, offsets, written)
-    return offsets
+            return np.asarray((local - utc).total_seconds().to_numpy()[places])
+    return np.zeros(len(times))
 
 
-def _has_offsets(text: pa.ChunkedArray) -> bool:
+def _has_match(text: pa.ChunkedArray, pattern: str) -> bool:
     samples = (one[:: max(len(text) // _SAMPLE_ROWS, 1)] for one in text.chunks)
-    return any(pc.any(pc.match_substring_regex(one, _OFFSET)).as_py() for one in samples)
+    return any(pc.any(pc.match_substring_regex(one, pattern)).as_py() for one in samples)
 
 
 def _read_offsets(text: pa.ChunkedArray) -> NDArray[np.float64]:

@@ -25,7 +25,7 @@ from sluice_components.table.duplicates import refuse_duplicate
 from sluice_components.table.file import TableFile, find_type
 from sluice_components.table.format import FileType, TableFormat
 from sluice_components.table.lake_file import number_rows
-from sluice_components.table.layout import Layout, find_layout
+from sluice_components.table.layout import Layout, find_layout, respell_header
 from sluice_components.table.pandas_types import is_unnamed_index
 from sluice_components.table.parquet import count_rows, iter_parquet, read_header, read_parquet
 from sluice_components.table.partition import FolderFile, add_partition, find_partition, find_stored
@@ -140,8 +140,7 @@ def _iter_typed(
 
 def _choose_columns(opened: OpenedFile, first: Sequence[str], first_file: TableFile) -> list[str]:
     """Return a file's usable columns, spelled as in the first file, whose columns are given."""
-    known = {" ".join(name.split()): name for name in first}
-    names = [known.get(" ".join(name.split()), name) for name in _list_columns(opened)]
+    names = respell_header(_list_columns(opened), first)
     if first and set(first).isdisjoint(names[: len(opened.names)]):
         raise SourceError(
             f"{opened.file.name}: the file has none of the columns of {first_file.name}; "
@@ -245,10 +244,10 @@ def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
     Raises:
         SourceError: A column is missing or duplicated.
     """
-    names = [" ".join(name.split()) for name in opened.names]
+    tidy = [" ".join(name.split()) for name in columns]
+    names = respell_header([" ".join(name.split()) for name in opened.names], tidy)
     places = []
-    for column in columns:
-        wanted = " ".join(column.split())
+    for column, wanted in zip(columns, tidy, strict=True):
         if names.count(wanted) > 1:
             raise refuse_duplicate(opened.file.name, column, can_nest=opened.layout is None)
         if wanted not in names:
@@ -276,8 +275,6 @@ def _find_cause(opened: OpenedFile, column: str) -> str:
             "its first line looks like data; if it has no header, list all column names in order "
             "with `header: [first, second]` under the source"
         )
-    if same := [name for name in opened.names if name.casefold() == column.casefold()]:
-        return f"did you mean {same[0]!r}? Column names are case-sensitive"
     near = get_close_matches(column, opened.names, n=1)
     return f"did you mean {near[0]!r}?" if near else ""
 

@@ -3,6 +3,7 @@
 The `0,5` that resolves the meaning of `1,234` may be a million rows further down.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
@@ -15,6 +16,7 @@ from sluice_package.schema import ColumnType
 from sluice_components.table.cells import DateEvidence, NumberEvidence, clean_text
 from sluice_components.table.convert import SettledFormat
 from sluice_components.table.format import NumberStyle, TableFormat
+from sluice_components.table.units import ANY_UNIT, choose_unit, count_units
 
 
 @dataclass(slots=True)
@@ -23,10 +25,13 @@ class ColumnEvidence:
 
     numbers: NumberEvidence = field(default_factory=NumberEvidence)
     dates: DateEvidence = field(default_factory=DateEvidence)
+    units: Counter[str] = field(default_factory=Counter)
 
     def __add__(self, other: "ColumnEvidence") -> "ColumnEvidence":
         """Combine the evidence from two parts of a column."""
-        return ColumnEvidence(self.numbers + other.numbers, self.dates + other.dates)
+        return ColumnEvidence(
+            self.numbers + other.numbers, self.dates + other.dates, self.units + other.units
+        )
 
     def settle(self, stated: TableFormat) -> SettledFormat:
         """Return the format that the cells indicate, falling back to the specified one."""
@@ -41,6 +46,7 @@ class ColumnEvidence:
                 "last_year": stated.last_year,
                 "timezone": stated.timezone,
                 "missing": stated.missing,
+                "unit": choose_unit(self.units),
             }
         )
 
@@ -85,7 +91,9 @@ def count_piece(
         if types[name] is ColumnType.TIMESTAMP:
             found[name] = ColumnEvidence(dates=DateEvidence.count(cells, counts))
         else:
-            found[name] = ColumnEvidence(numbers=NumberEvidence.count(cells, counts))
+            found[name] = ColumnEvidence(
+                numbers=NumberEvidence.count(cells, counts), units=count_units(cells, counts)
+            )
     return found
 
 
@@ -101,4 +109,4 @@ def _needs_evidence(text: pa.ChunkedArray, wanted: ColumnType, stated: TableForm
         return False
     is_point_plain = wanted is ColumnType.FLOAT and stated.number_style is not NumberStyle.COMMA
     signs = "," if is_point_plain else ".,"
-    return any(pc.any(pc.match_substring(text, sign)).as_py() for sign in signs)
+    return bool(pc.any(pc.match_substring_regex(text, f"[{signs}]|{ANY_UNIT}")).as_py())

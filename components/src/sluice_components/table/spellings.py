@@ -19,6 +19,7 @@ from sluice_components.table.arrow_types import simplify_type
 from sluice_components.table.convert import SettledFormat
 from sluice_components.table.format import TableFormat
 from sluice_components.table.settle import count_evidence
+from sluice_components.table.units import find_other_units
 
 Facts: TypeAlias = dict[str, set[str]]
 """The facts about each column."""
@@ -43,6 +44,8 @@ def observe_column(cells: pa.ChunkedArray, kind: ColumnType, written: TableForma
 def _observe_numbers(cells: pa.ChunkedArray, written: TableFormat) -> Iterator[str]:
     if written.number_style:
         yield f"decimal={written.number_style}"
+    if isinstance(written, SettledFormat) and written.unit is not None:
+        cells = cells.filter(pc.invert(find_other_units(cells, written.unit)))
     odd = cells.filter(pc.not_equal(pc.ascii_trim(cells, "+-.,0123456789"), ""))
     yield from (f"symbol={one}" for one in SYMBOLS if pc.any(pc.match_substring(odd, one)).as_py())
 

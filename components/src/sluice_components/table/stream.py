@@ -1,6 +1,7 @@
 """Stream a file of any size in chunks, keeping every row and cell unchanged."""
 
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from itertools import islice
 from typing import Any, Final
 
@@ -14,6 +15,7 @@ from sluice_components.table.duplicates import refuse_duplicate, remove_marks, s
 from sluice_components.table.fields import FieldCollector
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType, TableFormat
+from sluice_components.table.layout import respell_header
 from sluice_components.table.parquet import iter_parquet
 from sluice_components.table.partition import add_partition, find_stored
 from sluice_components.table.read import OpenedFile, choose_type, find_places, open_table
@@ -29,7 +31,11 @@ _READ_BYTES: Final = 2**21
 
 
 def iter_pieces(
-    file: TableFile, stated: TableFormat, needed: Sequence[str], others: Sequence[str] | None = None
+    file: TableFile,
+    stated: TableFormat,
+    needed: Sequence[str],
+    others: Sequence[str] | None = None,
+    optional: Sequence[str] = (),
 ) -> Iterator[pa.Table]:
     """Yield a file's rows in order. JSON and Avro chunks have the fields of their records.
 
@@ -38,17 +44,20 @@ def iter_pieces(
         stated: The file's format settings.
         needed: Columns that its header must have.
         others: Additional columns to read if present, or None for all.
+        optional: Further names that replace another spelling in the header, like the needed ones.
 
     Raises:
         SourceError: The file is corrupt, or its header lacks a column.
     """
-    kind = choose_type(file, stated)
+    kind, known = choose_type(file, stated), [*needed, *(others or ()), *optional]
     if kind is FileType.JSON:
-        parts = _build_tables(file, iter_json(file, stated.encoding), needed)
+        parts = _build_tables(file, iter_json(file, stated.encoding), needed, known)
     elif kind is FileType.AVRO:
-        parts = _build_tables(file, iter_avro(file), needed)
+        parts = _build_tables(file, iter_avro(file), needed, known)
     else:
-        parts = _iter_columns(open_table(file, stated, needed), needed, others)
+        opened = open_table(file, stated, needed)
+        names = tuple(respell_header(opened.names, known))
+        parts = _iter_columns(replace(opened, names=names), needed, others)
     for piece in _gather(add_partition(file, part) for part in parts):
         columns = [simplify_type(column) for column in piece.columns]
         fields = [
@@ -59,7 +68,7 @@ def iter_pieces(
 
 
 def _build_tables(
-    file: TableFile, records: Iterator[dict[str, Any]], needed: Sequence[str]
+    file: TableFile, records: Iterator[dict[str, Any]], needed: Sequence[str], known: Sequence[str]
 ) -> Iterator[pa.Table]:
     seen, collector = set[str](), FieldCollector()
     while some := list(islice(records, _READ_ROWS)):
@@ -67,9 +76,10 @@ def _build_tables(
         seen.update(table.column_names)
         require_width(file.name, seen)
         meant = {old: new for new, old in match_names(set(table.column_names), needed).items()}
+        names = respell_header([meant.get(one, one) for one in table.column_names], known)
         fields = [
-            field.with_name(_name_field(file, meant.get(field.name, field.name), needed, seen))
-            for field in table.schema
+            field.with_name(_name_field(file, name, needed, seen))
+            for field, name in zip(table.schema, names, strict=True)
         ]
         table = pa.Table.from_arrays(table.columns, schema=pa.schema(fields))
         # Records without any field still count as rows.

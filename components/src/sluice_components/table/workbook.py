@@ -17,6 +17,7 @@ from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.layout import find_header
 from sluice_components.table.records import Records, build_column, format_cell
+from sluice_components.table.totals import LAST_ROWS, count_totals
 from sluice_components.table.workbook_process import Row, WorkbookProcess
 
 _HEADER_ROWS = 500
@@ -49,6 +50,7 @@ def read_workbook(file: TableFile, stated: TableFormat, expected: Collection[str
         numbered = [f"column_{place}" for place in range(1, len(texts[first]) + 1)]
         names = texts[first] if has_header else numbered
     body = rows[first + has_header :]
+    del body[len(body) - count_totals([_format_row(row) for _, row in body[-LAST_ROWS:]]) :]
     columns = [build_column([row[place] for _, row in body]) for place in range(len(names))]
     return Records(
         table=pa.Table.from_arrays(columns, names=names), lines=[number for number, _ in body]

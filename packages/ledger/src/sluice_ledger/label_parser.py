@@ -107,6 +107,9 @@ class LabelParser:
         for text in classes:
             key = self._fold(text)
             self._folded[key] = None if key in self._folded else text
+        for text in classes:  # an uploaded file has the class `$5` as a plain number
+            if (price := parse_number(text.strip("$€£¥₹"))) is not None:
+                self._folded.setdefault(self._fold(str(price)), text)
         self._kinds = set(map(_is_number, classes))
 
     def find_class(self, label: str) -> str | None:
@@ -275,6 +278,8 @@ def _explain_no_number(label: str) -> str:
     if _THOUSANDS.fullmatch(label.strip()):
         whole, _, rest = label.strip().partition(",")
         return f"is ambiguous; write either {whole}{rest} or {whole}.{rest}"
+    if label.endswith("%") and (number := parse_number(label[:-1])) is not None:
+        return f"is ambiguous; write either {number} or {number / 100}, as the model predicts it"
     return "is not a finite number; a regression model needs a label such as 12.5"
 
 

@@ -189,7 +189,7 @@ def test_inputs_that_the_source_lacks_are_joined_as_in_training(tmp_path):
         (HEADER, "NoRows", ["out.parquet"]),
         (HEADER.strip(), "NoRows", []),
         (f"{HEADER},,,,\n,,,,\n", "NoRows", []),
-        (TWO_LOANS.replace("age", "AGE"), "UnknownColumn", ["'AGE'"]),
+        (TWO_LOANS.replace("age", "ages"), "UnknownColumn", ["'ages'"]),
         ("[]", "NoRows", []),
         (TWO_LOANS.replace("age", "aeg"), "UnknownColumn", ["'age'", "'aeg'"]),
         ('{"age": 3}', "UnknownColumn", ["'amount'"]),

@@ -40,7 +40,9 @@ def compare(  # noqa: PLR0913 - one argument per option
     label: Annotated[str, _column("the true outcomes")],
     stable: Annotated[str, _column("the current model's classes, probabilities or numbers")],
     candidate: Annotated[str, _column("the new model's predictions, of the same kind")],
-    time: Annotated[str | None, _column("each row's date or time, because days differ")] = None,
+    time: Annotated[
+        str | None, _column("each row's date or time, or `none`. Default: a column of dates")
+    ] = None,
     group: Annotated[str | None, _column("what related rows share, such as a customer")] = None,
     weight: Annotated[str | None, _column("how much each row counts, such as an amount")] = None,
     segment: Annotated[

@@ -148,10 +148,15 @@ def store_logs(
     ledger.declare_targets(replace(known.target, revision=one) for one in sorted(revisions))
     result = commit(RecordBatch(predictions=tuple(rows), subjects=find_subjects(rows)))
     refusals = sorted((*refused, *invalid.values()), key=lambda one: one.index)
-    return describe_result(result, refusals) | {
-        "failed": revisions[known.target.revision + FAILED],
-        "late": revisions[known.target.revision + LATE],
-    }
+    target = {"classes": known.target.classes, "are_texts": known.target.are_texts}
+    return (
+        describe_result(result, refusals)
+        | ({} if items else {"target": target})
+        | {
+            "failed": revisions[known.target.revision + FAILED],
+            "late": revisions[known.target.revision + LATE],
+        }
+    )
 
 
 def _read_policy(ledger: Ledger, deployment: str, version: str) -> LogPolicy:

@@ -47,7 +47,7 @@ def match_names(given: Collection[str], wanted: Collection[str]) -> dict[str, st
 
 def fold_name(name: str) -> str:
     """Return one text for names such as `unit_price` and `unitPrice`."""
-    return name.lower().replace("_", "").replace("-", "").replace(" ", "")
+    return "".join(name.split()).replace("_", "").replace("-", "").casefold()
 
 
 def fill_absent(values: Iterable[Any]) -> list[Any]:

@@ -16,13 +16,17 @@ COMPACT_HOUR = r"^(?:19|20)[0-9]{2}(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])(?
 """A date and hour such as 2024013112, which could also be Unix seconds."""
 NAMED_UTC = r"(:[0-9.]+) ?(?:UTC|GMT)$"
 """The timestamp suffix used by BigQuery and others: `2024-07-01 12:00:00 UTC`."""
+NAMED_ZONE = r"^(?P<local>.*:[0-9.]+(?: ?[AP]M)?) (?P<zone>[A-Z][A-Za-z]+(?:/[\w+-]+){1,2})$"
+"""A local time and its zone, as Athena and Trino write them: `2024-07-01 12:00:00 Asia/Tokyo`."""
+SPREADSHEET_DAYS, SPREADSHEET_EPOCH = (32_874, 73_051), 25_569
+"""The day numbers that spreadsheets have for the years 1990 to 2099, and that of 1970-01-01."""
 DATE_PARTS = r"^(\w+)[./, -]+(\w+)[./, -]+(\w+)[T, ]*"
 LAST_SURE_YEAR = 2029
 """Two-digit years from 30 to 68 mean 19xx in spreadsheets but 20xx in strptime."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _CLOCK = re.compile(r"[0-9]+([:.])[0-9]+(\1[0-9]+)?(\.[0-9]+)?(\s+[AaPp][Mm])?")
 _ORDERS = {"day-first": "%d %m", "month-first": "%m %d"}
-_list_zones = cache(available_timezones)
+list_zones = cache(available_timezones)
 _SHORT_NAME, _FULL_YEAR = 3, 4
 
 
@@ -36,11 +40,16 @@ def parse_written_time(
     """
     if len(text) > MAX_LENGTH:
         return None
+    if "%" not in (dates or "") and (named := re.match(NAMED_ZONE, text)):
+        if named["zone"] not in list_zones():
+            return None
+        text, timezone = named["local"], named["zone"]
     try:
         found = None if dates in UNIX_UNITS else _parse_calendar(text, dates, last_year)
         found = found or _parse_unix(text, UNIX_UNITS.get(dates or ""))
-        if found is None and dates in UNIX_UNITS:
-            found = _parse_calendar(text, None, last_year)
+        if found is None:
+            is_unix = dates in UNIX_UNITS
+            found = _parse_calendar(text, None, last_year) if is_unix else _parse_day_number(text)
         if found and found.tzinfo is None:
             found = found.replace(tzinfo=ZoneInfo(timezone) if timezone else UTC)
 
@@ -68,6 +77,13 @@ def _parse_unix(text: str, unit: int | None) -> datetime | None:
     return _EPOCH + timedelta(microseconds=micros)
 
 
+def _parse_day_number(text: str) -> datetime | None:
+    if not (re.match(PLAIN, text) and SPREADSHEET_DAYS[0] <= float(text) < SPREADSHEET_DAYS[1]):
+        return None
+    millis = round((float(text) - SPREADSHEET_EPOCH) * 86_400_000)
+    return _EPOCH.replace(tzinfo=None) + timedelta(milliseconds=millis)
+
+
 def _parse_calendar(text: str, dates: str | None, last_year: int | None) -> datetime | None:
     if dates and "%" in dates:
         found = _parse_pattern(text, dates, last_year)
@@ -88,7 +104,7 @@ def _parse_iso(text: str) -> datetime | None:
 
 def _parse_pattern(text: str, pattern: str, last_year: int | None) -> datetime | None:
     zone: tzinfo | None = UTC if has_zone_in_pattern(pattern) else None
-    if "%Z" in pattern and (name := next(filter(_list_zones().__contains__, text.split()), None)):
+    if "%Z" in pattern and (name := next(filter(list_zones().__contains__, text.split()), None)):
         zone, pattern = ZoneInfo(name), pattern.replace("%Z", name)  # strptime knows only UTC
     if "%f" in pattern:  # pandas also reads nanoseconds
         text = re.sub(r"([.,][0-9]{6})[0-9]+", r"\1", text)

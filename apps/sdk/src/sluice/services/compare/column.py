@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import count
 from typing import Final, NamedTuple
 from unicodedata import normalize
 
@@ -12,12 +13,13 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_base.text import Text
-from sluice_components.table.cells import NumberEvidence, strip_notation
-from sluice_components.table.convert import convert_column, find_deciding_key
-from sluice_components.table.format import NumberStyle, TableFormat
+from sluice_components.table.cells import NumberEvidence
+from sluice_components.table.convert import SettledFormat, convert_column, find_deciding_key
+from sluice_components.table.format import TableFormat
+from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_components.table.settle import count_evidence
+from sluice_components.table.units import ANY_UNIT
 from sluice_judge.e_values import FloatArray
-from sluice_package.portable.number_text import AMBIGUOUS
 from sluice_package.schema import ColumnType
 
 from sluice.errors import InvalidInputError
@@ -48,6 +50,8 @@ class Column:
     """Returns where a row is, such as its file and line."""
     table_numbers: NumberEvidence = field(default_factory=NumberEvidence)
     """The decimal separators in all numeric columns of the same text file."""
+    holds_shares: bool = False
+    """Whether the cells are percentages that are read as fractions, such as 85% as 0.85."""
 
     @cached_property
     def sample(self) -> pa.ChunkedArray:
@@ -84,10 +88,21 @@ class Column:
     @cached_property
     def numbers(self) -> FloatArray:
         """Each cell as a number, or NaN if it is missing."""
-        return self._widen(self._convert(ColumnType.FLOAT, "a finite number"))
+        values = self._convert(ColumnType.FLOAT, self._number_format, "a finite number")
+        return _from_percent(values) if self.holds_shares else self._widen(values)
+
+    @cached_property
+    def unit(self) -> str:
+        """The currency or percent sign of a column of numbers, or ""."""
+        has_units = (
+            self.holds_text and pc.any(pc.match_substring_regex(self.cells, ANY_UNIT)).as_py()
+        )
+        return (self._number_format.unit or "") if has_units and self.is_numeric else ""
 
     def round_like_cells(self, number: float) -> float:
         """Return what `numbers` has for a cell with this value, such as a threshold."""
+        if self.holds_shares and number > 1:
+            return float(_from_percent(np.array(number)))
         if not pa.types.is_floating(self.cells.type):
             return number
         with np.errstate(over="ignore"):
@@ -112,7 +127,9 @@ class Column:
                 with suppress(pa.ArrowInvalid):
                     self.sample.cast(pa.timestamp("us", zone))
                     return _to_floats(self.cells.cast(pa.timestamp("us", zone)))
-        return self._convert(ColumnType.TIMESTAMP, "an unambiguous date or time")
+        pieces, types = [pa.table({"": one}) for one in self._split()], {"": ColumnType.TIMESTAMP}
+        written = count_evidence(pieces, types, self.format)[""].settle(self.format)
+        return self._convert(ColumnType.TIMESTAMP, written, "an unambiguous date or time")
 
     @cached_property
     def categories(self) -> Categories:
@@ -129,45 +146,42 @@ class Column:
         problem = f"{self.locate(row)}: {cell!r} in column {self.name!r} is not {expected}"
         return InvalidInputError(problem, hint=hint or "correct it, or leave it empty", code=code)
 
-    def _convert(self, wanted: ColumnType, expected: str) -> FloatArray:
-        starts = range(0, len(self.cells), _PIECE_ROWS)
-        pieces = [pa.table({"cells": self.cells.slice(one, _PIECE_ROWS)}) for one in starts]
-        stated = self._find_number_format(pieces) if wanted is ColumnType.FLOAT else self.format
-        written = count_evidence(pieces, {"cells": wanted}, stated)["cells"].settle(stated)
+    def _convert(self, wanted: ColumnType, written: TableFormat, expected: str) -> FloatArray:
         is_repetitive = wanted is ColumnType.TIMESTAMP and not pa.types.is_temporal(self.cells.type)
         values = np.empty(len(self.cells))
-        for start, piece in zip(starts, pieces, strict=True):
-            codes, cells = encode(piece["cells"]) if is_repetitive else (None, piece["cells"])
+        for start, piece in zip(count(0, _PIECE_ROWS), self._split(), strict=False):
+            codes, cells = encode(piece) if is_repetitive else (None, piece)
             found = convert_column(cells, wanted, f"column {self.name!r}", written)
             part = _to_floats(found.values)
             part = part if codes is None else np.append(np.nan, part)[codes]
             if found.unreadable.null_count < len(cells):
-                row = start + int((np.isnan(part) & np.asarray(piece["cells"].is_valid())).argmax())
+                row = start + int((np.isnan(part) & np.asarray(piece.is_valid())).argmax())
                 raise self.refuse_cell(row, expected, _advise(str(self.cells[row].as_py()), wanted))
             values[start : start + _PIECE_ROWS] = part
         return values
 
-    def _find_number_format(self, pieces: list[pa.Table]) -> TableFormat:
-        """Return the format with the decimal separator that the column, or else its file, shows.
+    @cached_property
+    def _number_format(self) -> SettledFormat:
+        """The format that the column, or else its file, shows.
 
         Raises:
-            InvalidInputError: The point in a number such as 1.400 may separate thousands.
+            InvalidInputError: A cell is ambiguous, or in another unit than the others.
         """
-        if self.format.number_style or not pa.types.is_string(self.cells.type):
-            return self.format
-        own, others = NumberEvidence.count(self.sample), self.table_numbers
-        if not own.style:  # as for integers, a point needs evidence too
-            found = count_evidence(pieces, {"cells": ColumnType.INTEGER}, self.format)
-            own = found["cells"].numbers
-        style = own.style or (None if others.comma and others.point else others.style)
-        # A program that writes 950 without decimals would also write 1.4 or 1.45 now and then.
-        is_doubtful = own.is_open and own.open_point and (own.whole or others.comma)
-        if is_doubtful and style is not NumberStyle.COMMA:
-            is_open = pc.match_substring_regex(strip_notation(self.cells), f"^{AMBIGUOUS.pattern}")
-            row = pc.index(is_open, value=True).as_py()
-            hint = _advise(self.cells[row].as_py(), ColumnType.FLOAT)
-            raise self.refuse_cell(row, "an unambiguous number", hint, code="AmbiguousNumber")
-        return self.format.model_copy(update={"decimal": style and style.value})
+        numbers = OutcomeNumbers(
+            self._split,
+            self.format,
+            others=self.table_numbers,
+            has_decimal_point=self.holds_text and NumberEvidence.count(self.sample).point > 0,
+        )
+        if doubt := numbers.find_doubt(self.cells):
+            hint = doubt.hint or _advise(self.cells[doubt.row].as_py(), ColumnType.FLOAT)
+            raise self.refuse_cell(doubt.row, doubt.expected, hint, doubt.code)
+        return numbers.format
+
+    def _split(self) -> list[pa.ChunkedArray]:
+        return [
+            self.cells.slice(one, _PIECE_ROWS) for one in range(0, len(self.cells), _PIECE_ROWS)
+        ]
 
 
 def count_separators(columns: Iterable[Column]) -> NumberEvidence:
@@ -194,6 +208,10 @@ def encode(cells: pa.ChunkedArray) -> tuple[NDArray[np.int32], pa.ChunkedArray]:
         codes = np.insert(merged.indices.to_numpy() + 1, 0, 0)[codes]
         values = pa.chunked_array([merged.dictionary])
     return codes, values
+
+
+def _from_percent(values: FloatArray) -> FloatArray:
+    return np.round(values / 100, 15)  # 12.3% must equal 0.123
 
 
 def _to_floats(values: pa.ChunkedArray) -> FloatArray:

@@ -15,14 +15,13 @@ from sluice_core.text import format_count
 from sluice_judge.e_values import FloatArray
 from sluice_judge.pairs.rows import Values
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
+from sluice_package.portable.time_text import SPREADSHEET_DAYS
 from sluice_package.segments import MAX_VALUES, MISSING, OTHER, name_ranges
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.column import Column, encode
 from sluice.services.compare.predictions import to_texts
 
-_SPREADSHEET_DAYS, _SPREADSHEET_EPOCH = (32_874, 73_051), 25_569
-"""The serial numbers of the years 1990 to 2099, and that of 1970-01-01."""
 _SHORTER_THAN_DAY: Final = re.compile(
     r"hour|minute|sec|step|(^|_)(hr|min|ms)s?($|_)", re.IGNORECASE
 )
@@ -33,13 +32,13 @@ _CALENDAR: Final = (-62_135_596_800, 253_402_300_800)
 
 def read_times(column: Column, notes: list[str]) -> FloatArray:
     """Return local times in seconds since 1970, or NaN. Small numbers count days."""
-    first, end = _SPREADSHEET_DAYS
-    if column.format.dates or not column.is_numeric or np.nanmax(column.numbers) >= end:
+    first, end = SPREADSHEET_DAYS
+    are_numbers = column.is_numeric and not column.format.dates and np.nanmax(column.numbers) < end
+    if not are_numbers or np.nanmin(column.numbers) >= first:
+        if are_numbers:
+            notes.append(f"The numbers in {column.name!r} are read as spreadsheet dates.")
         times = column.read_times()
         times = times + find_offsets(column.cells, times, column.format.timezone)
-    elif np.nanmin(column.numbers) >= first:
-        notes.append(f"The numbers in {column.name!r} are read as spreadsheet dates.")
-        times = (column.numbers - _SPREADSHEET_EPOCH) * DAY_SECONDS
     else:
         _require_day_numbers(column)
         notes.append(

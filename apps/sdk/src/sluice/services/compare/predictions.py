@@ -19,6 +19,7 @@ from sluice.errors import InvalidInputError
 from sluice.services.compare.classes import BINARY, Classes, Codes, has_dotted_codes
 from sluice.services.compare.column import Column
 from sluice.services.compare.options import REQUIRED, CompareOptions
+from sluice.services.compare.units import align_units, require_same_scale
 
 _MAX_NUMBERED_CLASSES: Final = 20
 """More distinct whole numbers than this can be classes or counts."""
@@ -49,6 +50,7 @@ def read_predictions(
     columns: Mapping[str, Column], options: CompareOptions, notes: list[str]
 ) -> Predictions:
     """Read the columns as the objective requires, and add each assumption to `notes`."""
+    columns = align_units(columns)
     label, *models = (columns[role] for role in REQUIRED)
     if _is_amount(label, models, options, notes):
         options.reject(
@@ -177,6 +179,7 @@ def _read_amounts(label: Column, models: Sequence[Column], options: CompareOptio
         if (is_huge := (column.numbers > _LARGEST) | (column.numbers < -_LARGEST)).any():
             raise column.refuse_cell(int(is_huge.argmax()), f"within ±{_LARGEST:g}")
     _refuse_total(label)
+    require_same_scale([label, *models])
     labels, predictions = label.numbers, np.stack([one.numbers for one in models])
     errors = np.abs(labels - predictions[0])
     errors = errors[~np.isnan(errors)]

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
 import numpy as np
@@ -30,6 +31,7 @@ from sluice_package.objective import RARE_SHARE
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.context import read_groups, read_segments, read_times
+from sluice.services.compare.dates import compare_by_date
 from sluice.services.compare.metrics import compute_metrics, describe_clipping, list_goal_metrics
 from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.predictions import Predictions, read_predictions
@@ -46,6 +48,10 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
         InvalidInputError: The columns are ambiguous or do not fit the options.
         SourceError: The file cannot be read.
     """
+    return compare_by_date(data, options, partial(_compare, data))
+
+
+def _compare(data: Any, options: CompareOptions) -> ComparisonResult:
     notes: list[str] = []
     table, objective, is_missing = _read_table(data, options, notes)
     pa.default_memory_pool().release_unused()

@@ -18,6 +18,7 @@ from sluice_components.table.arrow_types import has_text
 from sluice_components.table.cells import clean_text
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import MISSING_WORDS, TableFormat
+from sluice_components.table.layout import respell_header
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
@@ -61,7 +62,7 @@ def read_columns(
         given: For each key, a name for messages, and a column of `data` or an array.
         source: The format options.
     """
-    stated = _parse_format(source)
+    stated = parse_format(source)
     locate: Callable[[int], str] = _locate_row
     in_text: list[str] = []
     files: list[TableFile] = []
@@ -81,13 +82,13 @@ def read_columns(
     else:
         if is_table(data) and not isinstance(data, pd.DataFrame):
             data = to_arrow_table(data, names)
-        named = {name: _to_cells(name, _select(data, name)) for name in names}
+        named = {name: to_cells(name, _select(data, name)) for name in names}
     selected = [data[name] for name in names] if isinstance(data, Mapping) else [data]
     _require_same_order([*selected, *(one for _, one in given.values())])
     columns = {
         key: Column(name=one, cells=named[one], format=stated, locate=locate)
         if isinstance(one, str)
-        else Column(name=name, cells=_to_cells(name, one), format=stated, locate=_locate_row)
+        else Column(name=name, cells=to_cells(name, one), format=stated, locate=_locate_row)
         for key, (name, one) in given.items()
     }
     for key in (key for key in NUMERIC if key in columns and columns[key].holds_text):
@@ -130,7 +131,8 @@ def _locate_row(row: int) -> str:
     return f"position {row}"
 
 
-def _parse_format(source: Mapping[str, Any]) -> TableFormat:
+def parse_format(source: Mapping[str, Any]) -> TableFormat:
+    """Return the format that the `source` options state."""
     lists = {
         key: [word.strip(" \"'") for word in value.strip("[]").split(",")]
         for key in ("header", "missing")
@@ -159,6 +161,8 @@ def _select(data: Any, name: str) -> Any:
     known = data.column_names if isinstance(data, pa.Table) else list(data)
     if isinstance(data, pd.DataFrame) and name not in known and name in data.index.names:
         return data.index.get_level_values(name)
+    if name in (spelled := respell_header(list(map(str, known)), [name])):
+        name = known[spelled.index(name)]
     if known.count(name) > 1:
         raise InvalidInputError(
             f"`data` has several columns named {name!r}", code="DuplicateColumn"
@@ -171,7 +175,8 @@ def _select(data: Any, name: str) -> Any:
     return data[name]
 
 
-def _to_cells(name: str, values: Any) -> pa.ChunkedArray:
+def to_cells(name: str, values: Any) -> pa.ChunkedArray:
+    """Return an array or a series as a column."""
     shape = getattr(values, "shape", (len(values),) if hasattr(values, "__len__") else ())
     if shape[1:] == (1,):
         values = (values if np.ma.isMaskedArray(values) else np.asarray(values))[:, 0]

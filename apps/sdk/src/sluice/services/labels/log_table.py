@@ -8,9 +8,15 @@ from typing import Any, Final, NamedTuple
 from sluice_base.text import Phrase, Text
 from sluice_client import LogStats
 from sluice_client.logger import BATCH_ROWS
+from sluice_components.table.units import PERCENT
 from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.label_parser import parse_number, parse_truth_value
+from sluice_ledger.label_parser import (
+    LabelParser,
+    is_missing_marker,
+    parse_number,
+    parse_truth_value,
+)
 from sluice_ledger.server.logs import MAX_SPLIT_AGE_SECONDS
 
 from sluice.services.installation.target import Target
@@ -57,7 +63,9 @@ def log_table(target: Target, name: str, table: LogTable) -> LogStats:
     logs = _read_logs(table)
     with InstallationLogger(target) as logger:
         for version in dict.fromkeys(one.version for one in logs):  # fail before any row is stored
-            logger.send(name, version, [])
+            if known := logger.send(name, version, []).get("target"):
+                parser = LabelParser(tuple(known["classes"]), are_texts=known["are_texts"])
+                _check_predictions([one for one in logs if one.version == version], parser)
         for batch in _split_batches(logs):
             found = logger.send(name, batch[0].version, [one.record for one in batch])
             counts.update({key: found.get(key, 0) for key in (*_STORED, "failed", "late")})
@@ -124,6 +132,19 @@ def _read_logs(table: LogTable) -> list[_Log]:
     return logs
 
 
+def _check_predictions(logs: Sequence[_Log], parser: LabelParser) -> None:
+    """Reject predictions in another notation, which would count as failures of the model."""
+    for one in logs:
+        text = one.record.get("prediction") or ""
+        if parser.find_class(text) is None and not is_missing_marker(text):
+            expected = "in model.response.classes" if parser.classes else "a plain finite number"
+            raise LedgerError(
+                f"{one.location}: the prediction {text[:40]!r} is not {expected}",
+                hint="correct it, or leave it empty if the model failed (nothing was submitted)",
+                code="InvalidValue",
+            )
+
+
 def _check_scores(logs: Sequence[_Log]) -> None:
     """Reject percentages and logits, which would count as failures and end the evaluation."""
     scored = [one for one in logs if one.record.get("score") is not None]
@@ -164,8 +185,9 @@ def _parse_log(line: TableRow, table: LogTable, outputs: dict[str, str]) -> _Log
         _require_options(line, table, version, mirrored=mirrored)
     record: dict[str, Any] = {key: cells[column] or None for key, column in outputs.items()}
     # A probability has no thousands separator, so `1,000` is not ambiguous.
-    if (score := parse_number((record.get("score") or "").replace(",", "."))) is not None:
-        record["score"] = float(score)
+    text = (record.get("score") or "").replace(",", ".")
+    if (score := parse_number(text.removesuffix(PERCENT))) is not None:
+        record["score"] = float(score / 100 if text.endswith(PERCENT) else score)
     record |= {
         "request_id": parse_id(line, table.id_column),
         "row": parse_row(line),

@@ -8,13 +8,14 @@ from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
+from sluice_components.table.totals import CAPTION
 from sluice_ledger.batch import Contradiction, digest_user
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import parse_number, texts_match
 from sluice_ledger.records import KpiEvent, Label
 from sluice_ledger.validation import MAX_ROW, validate_records
 
-from sluice.services.labels.table_file import Columns, TableRow, read_rows
+from sluice.services.labels.table_file import SKIPPED_TOTAL, Columns, TableRow, read_rows
 from sluice.services.messages.notices import warn
 
 _OPTIONAL = ("row", "subject", "deployment")
@@ -35,12 +36,6 @@ _PROOF = 6
 _NOTE = re.compile(r"(?:applied )?filters?\b.*|[0-9]+ [^\W\d].*|[^:]+: .*", re.IGNORECASE)
 """Matches footers that programs write below a table, such as `Filter: Status = open` or `2
 rows`."""
-_TOTAL = re.compile(
-    r"(?:(?:grand )?totals?|total (?:général|general|geral)|totale|totaal|sum|somme|suma|summe"
-    r"|gesamt(?:ergebnis)?|count|anzahl|average|итого|всего|合計) ?:?",
-    re.IGNORECASE,
-)
-"""Matches the captions that spreadsheets put before a column total."""
 Record = TypeVar("Record", Label, KpiEvent)
 
 
@@ -234,8 +229,8 @@ def _drop_summary(labels: list[LocatedRecord[Label]]) -> list[LocatedRecord[Labe
     shown = f"{labels[-1].location}: {last.request_id!r} with {last.label!r}"
     is_note = _NOTE.fullmatch(last.request_id) and not any(" " in one.request_id for one in others)
     is_number = parse_number(last.label) is not None
-    if is_note or (is_number and _TOTAL.fullmatch(last.request_id)):
-        warn(f"{shown} was skipped because it is a total or a note, not a request")
+    if is_note or (is_number and CAPTION.fullmatch(last.request_id)):
+        warn(f"{shown} {SKIPPED_TOTAL}")
         return labels[:-1]
     is_alone = last.label not in {one.label for one in others}
     if is_number and is_alone and not _has_digit(last) and all(map(_has_digit, others)):

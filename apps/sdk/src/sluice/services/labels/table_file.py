@@ -9,7 +9,8 @@ import os
 import re
 import stat
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -25,19 +26,22 @@ from sluice_components.table.arrow_types import has_text, to_text
 from sluice_components.table.delimited import iter_rows
 from sluice_components.table.file import HEAD_BYTES, TableFile, find_type, open_content
 from sluice_components.table.format import FileType, TableFormat
-from sluice_components.table.layout import find_layout, find_unicode_encoding, fold_name
+from sluice_components.table.layout import find_layout, find_unicode_encoding
+from sluice_components.table.outcomes import Doubt, OutcomeNumbers
 from sluice_components.table.partition import find_partition
 from sluice_components.table.quoted_lines import require_separate_fields
 from sluice_components.table.read import open_table, read_places
+from sluice_components.table.totals import LAST_ROWS, count_totals
 from sluice_components.table.workbook import find_further_sheets
 from sluice_ledger.errors import LedgerError
+from sluice_package.portable.fields import fold_name
 
-from sluice.services.labels.thousands import ThousandsReader
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
 
 MAX_BYTES: Final = 256 << 20
 """About five million labels."""
+SKIPPED_TOTAL: Final = "was skipped because it is a total or a note, not a request"
 _FORMAT: Final = TableFormat(missing=())
 """`NA` can be a class or an ID."""
 _MAX_SHOWN: Final = 5
@@ -45,6 +49,7 @@ _FRESH_SECONDS: Final = 2.0
 """A file modified more recently than this may still be being written."""
 _JOINTS: Final = re.compile("^[\ufeff\x1a]+", re.MULTILINE)
 """Matches the byte order marks and end-of-file marks left inside concatenated files."""
+_Numbered = tuple[int, list[str]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +61,7 @@ class Columns:
     optional: tuple[str, ...] = ("row",)
     """The columns that may be empty. They may also be absent, unless they are required."""
     number: str = "label"
-    """The column whose numbers may have thousands separators."""
+    """The column whose numbers may have a currency or thousands separators."""
     id_hint: str = ""
     """How to select another column as the ID, if that is possible."""
 
@@ -171,12 +176,9 @@ def _hold_content(name: str, content: bytes) -> TableFile:
 
 
 def _read_file(file: TableFile, columns: Columns, encoding: str | None) -> list[TableRow]:
-    kind = find_type(file)
-    if kind is FileType.CSV:
-        rows = list(_read_text(file, columns, encoding))
-    else:
-        rows = list(_read_records(file, kind, columns, encoding))
-    return _read_thousands(rows, columns.number, is_text=kind is FileType.CSV)
+    if (kind := find_type(file)) is not FileType.CSV:
+        return _read_records(file, kind, columns, encoding)
+    return _read_numbers(list(_read_text(file, columns, encoding)), columns.number, is_text=True)
 
 
 def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Iterator[TableRow]:
@@ -191,10 +193,10 @@ def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Itera
     header = next((cells for _, cells in rows if any(map(str.strip, cells))), [])
     parser = _RowParser(file, columns, header, layout.separator, is_damaged=is_damaged)
     repeated = []
-    for number, cells in rows:
+    for number, cells in _skip_totals(file, rows):
         if cells == header:
             repeated.append(number)
-        elif any(map(str.strip, cells)):
+        else:
             yield parser.parse(number, cells)
     if repeated:
         lines = ", ".join(map(str, repeated[:_MAX_SHOWN]))
@@ -207,6 +209,20 @@ def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Itera
             f"{file.name}:{last}: the file may be incomplete, because it was just modified and does"
             " not end with a newline; if so, submit it again"
         )
+
+
+def _skip_totals(file: TableFile, rows: Iterator[_Numbered]) -> Iterator[_Numbered]:
+    """Yield the rows that are neither blank nor a total below the table."""
+    last = deque[_Numbered]()
+    for row in (one for one in rows if any(map(str.strip, one[1]))):
+        last.append(row)
+        if len(last) > LAST_ROWS:
+            yield last.popleft()
+    for _ in range(count_totals([cells for _, cells in last])):
+        number, cells = last.pop()
+        caption, value, *_ = filter(str.strip, cells)
+        warn(f"{file.name}:{number}: {caption!r} with {value!r} {SKIPPED_TOTAL}")
+    yield from last
 
 
 def _decode(file: TableFile, encoding: str | None) -> tuple[str, bool]:
@@ -228,7 +244,7 @@ def _decode(file: TableFile, encoding: str | None) -> tuple[str, bool]:
 
 def _read_records(
     file: TableFile, kind: FileType, columns: Columns, encoding: str | None
-) -> Iterator[TableRow]:
+) -> list[TableRow]:
     opened = open_table(file, _FORMAT.model_copy(update={"encoding": encoding}), columns.required)
     wanted = set(map(fold_name, columns.names))
     places = [place for place, name in enumerate(opened.names) if fold_name(name) in wanted]
@@ -252,8 +268,14 @@ def _read_records(
         format_cells(name, column).fill_null("").to_pylist()
         for name, column in zip(names, table.columns, strict=True)
     )
-    for number, *cells in zip(lines.tolist(), *texts, strict=True):
-        yield parser.parse(number, cells)
+    rows = [parser.parse(at, cells) for at, *cells in zip(lines.tolist(), *texts, strict=True)]
+    is_text = {
+        fold_name(name): pa.types.is_string(one)
+        for name, one in zip(names, table.schema.types, strict=True)
+    }
+    if not is_text.get(fold_name(columns.number)):
+        return rows
+    return _read_numbers(rows, columns.number, is_text=kind is FileType.PARQUET)
 
 
 def format_cells(name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
@@ -354,10 +376,31 @@ class _RowParser:
         return text
 
 
-def _read_thousands(rows: list[TableRow], column: str, *, is_text: bool) -> list[TableRow]:
+def to_plain_outcomes(
+    numbers: OutcomeNumbers, cells: pa.ChunkedArray, locate: Callable[[int], str]
+) -> pa.ChunkedArray:
+    """Return the cells as the ledger reads them. `locate` names the cell at an index.
+
+    Raises:
+        LedgerError: A number is ambiguous, or in another unit than the others.
+    """
+
+    def refuse(doubt: Doubt) -> LedgerError:
+        text, fault = cells[doubt.row].as_py(), f"is not {doubt.expected}"
+        if doubt.code == "AmbiguousNumber":
+            whole, decimal = re.sub("[.,]", "", text), text.replace(",", ".")
+            fault = f"is ambiguous, because it could mean {whole} or {decimal}"
+            doubt = doubt._replace(hint=f"write {whole} or {decimal}0")
+        problem = f"{locate(doubt.row)} {text!r} {fault}"
+        return LedgerError(problem, hint=f"{doubt.hint} (nothing was submitted)", code=doubt.code)
+
+    return numbers.to_plain(cells, refuse)
+
+
+def _read_numbers(rows: list[TableRow], column: str, *, is_text: bool) -> list[TableRow]:
     cells = pa.chunked_array([[row.cells[column] for row in rows]], pa.string())
-    reader = ThousandsReader(lambda: [cells], is_text=is_text)
-    plain = reader.convert(cells, lambda index: f"{rows[index].location}: {column}")
+    numbers = OutcomeNumbers(lambda: [cells], _FORMAT, is_text=is_text)
+    plain = to_plain_outcomes(numbers, cells, lambda index: f"{rows[index].location}: {column}")
     return [
         row if text == row.cells[column] else replace(row, cells={**row.cells, column: text})
         for row, text in zip(rows, plain.to_pylist(), strict=True)

@@ -13,12 +13,12 @@ from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
 from sluice_components.table.arrow_types import has_text
 from sluice_components.table.declared import INVALID_TEXT, find_declared
 from sluice_components.table.duplicates import remove_marks
-from sluice_components.table.layout import fold_name
+from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_ledger.errors import LedgerError
+from sluice_package.portable.fields import fold_name
 
 from sluice.services.labels.incremental.progress import NO_RANK, Progress
-from sluice.services.labels.table_file import format_cells
-from sluice.services.labels.thousands import ThousandsReader
+from sluice.services.labels.table_file import format_cells, to_plain_outcomes
 
 _REQUIRED: Final = ("request_id", "label", "watermark")
 _TEXTS: Final = (*_REQUIRED, "row", "subject", "deployment")
@@ -86,7 +86,7 @@ class ColumnMatcher:
         return _read_texts(title, table, self.names["label"])
 
     def convert(
-        self, title: str, table: pa.Table, parts: pa.Array, numbers: ThousandsReader
+        self, title: str, table: pa.Table, parts: pa.Array, numbers: OutcomeNumbers
     ) -> pa.Table:
         """Return rows with the last matched header in `SCHEMA`. A missing value is empty text.
 
@@ -98,8 +98,8 @@ class ColumnMatcher:
         cells = dict.fromkeys(_TEXTS, pa.repeat("", len(table)))
         cells |= {name: _read_texts(title, table, own) for name, own in self.names.items()}
         if not _is_number(table[self.names["label"]].type):
-            cells["label"] = numbers.convert(
-                cells["label"], lambda at: f"{title}: {cells['request_id'][at]}: label"
+            cells["label"] = to_plain_outcomes(
+                numbers, cells["label"], lambda at: f"{title}: {cells['request_id'][at]}: label"
             )
         if "row" in self.names:  # in batch output, this column comes from the source table
             is_batch = pc.match_substring_regex(

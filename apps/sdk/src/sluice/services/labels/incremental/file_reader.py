@@ -17,12 +17,12 @@ from sluice_components.table.batches import iter_batches
 from sluice_components.table.file import TableFile, read_head
 from sluice_components.table.format import FileType
 from sluice_components.table.lake_file import LakeFile
+from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_components.table.read import choose_type, find_columns
 
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part, find_top_rank
 from sluice.services.labels.incremental.staging import Changes, StagedRows
-from sluice.services.labels.thousands import ThousandsReader
 
 
 def read_files(
@@ -123,7 +123,7 @@ def _read_file(
     if kind is FileType.JSON and not columns.find(header, "label") and has_label_column():
         omitted = columns.list_missing(header, ("label", "watermark"))  # Spark omits null values
     names = [one for one in columns.match(file.name, [*header, *omitted]) if one not in omitted]
-    numbers = ThousandsReader(read_labels, is_text=kind is FileType.CSV, stated=source.number_style)
+    numbers = OutcomeNumbers(read_labels, source, is_text=kind in {FileType.CSV, FileType.PARQUET})
     with _skip_empty():
         for batch in iter_batches([file], source, names):
             table = batch.table

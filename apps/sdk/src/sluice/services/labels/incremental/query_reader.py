@@ -16,13 +16,13 @@ import pyarrow.compute as pc
 from sluice_components.credentials import strip_login
 from sluice_components.ingest.database import create_engine, expand_query, iter_query
 from sluice_components.project.source import Source
+from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import parse_number
 
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.progress import POSITIONS, Part
 from sluice.services.labels.incremental.staging import Changes, StagedRows
-from sluice.services.labels.thousands import ThousandsReader
 
 OVERLAP_ROWS: Final = 10_000
 """At least this many known rows are read again in every run. Most late commits are among them, and
@@ -121,9 +121,7 @@ class _RangeQuery:
         mark, label = (
             f"labels.{quote(columns.names.get(one, one))}" for one in ("watermark", "label")
         )
-        self._numbers = ThousandsReader(
-            self._read_labels, is_text=False, stated=source.number_style
-        )
+        self._numbers = OutcomeNumbers(self._read_labels, source, is_text=False)
         self._quote = quote
         self._has_outcome = f"{mark} IS NOT NULL OR {label} IS NOT NULL"
         self._after = [f"{mark} > {format_watermark(one, dialect.name)}" for one in ranges]
