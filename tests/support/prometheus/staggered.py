@@ -51,22 +51,26 @@ class Canary:
     surge: tuple[int, float] = (0, 1.0)
     """For how many seconds the load changes, and by what factor."""
     step: int = WEIGHT
-    """The weight from a random moment near the incident."""
+    """The weight from `step_at`, which is within 30 s of the incident's start."""
     missed: float = 0.0
     """The share of scrapes that fail."""
     churns: bool = False
     """Whether a Pod of each revision is replaced, and its successor restarts."""
 
+    @property
+    def step_at(self) -> int:
+        return START + self.seconds // 4 + 30
+
     def simulate(self, name: str, rng: np.random.Generator) -> Iterator[Series]:
         """Yield the series of the revisions `NAME-a` and `NAME-b`."""
         time, phase = np.arange(START + self.seconds), int(rng.integers(self.interval))
-        onset = START + self.seconds // 4 + int(rng.integers(60))
+        onset = self.step_at + int(rng.integers(-30, 30))
 
         def during(seconds: int, factor: float) -> Timeline:
             return np.where((onset <= time) & (time < onset + seconds), factor, 1.0)
 
         load, bad = during(*self.surge) * self.rate / WEIGHT, during(*self.incident) * self.bad
-        weight = np.where(time < onset + rng.integers(-60, 60), WEIGHT, self.step) * (time >= START)
+        weight = np.where(time < self.step_at, WEIGHT, self.step) * (time >= START)
         arms = (
             (load * (100 - weight), bad, self.offset),
             (load * weight * self.received, np.minimum(bad * self.factor, 1.0), 0.0),
@@ -101,6 +105,14 @@ class Canary:
         outcomes = {"ok": good, "rejected" if self.metric == "RejectionRate" else "failed": bad}
         return [(RUNTIME.requests.metric, {"outcome": k}, one) for k, one in outcomes.items()]
 
+    def apply_weight(self, window: Window, second: int) -> Window:
+        """Do what the rollout rules do once the weight has settled."""
+        has_step = self.step != WEIGHT and second >= self.step_at
+        if second - (window.age or 5) < (self.step_at if has_step else START) + 30:
+            return window
+        offset = window.offset and replace(window.offset, step_bad=())
+        return replace(window, share=self.step if has_step else WEIGHT, offset=offset)
+
     def build_gate(self, **edit: object) -> Gate:
         """Return the gate with its defaults."""
         counters = {"counters": {"bad": ORDERS.bad, "total": ORDERS.total}, "margin": "2"}
@@ -123,11 +135,13 @@ class Run:
 def judge_canaries(
     source: PrometheusEvidence,
     set_clock: Callable[[int], None],
-    gate: Gate,
+    canary: Canary,
     names: Sequence[str],
-    polls: range,
+    poll: int,
+    **edit: object,
 ) -> list[Run]:
-    """Poll the source at the given seconds, and return each rollout."""
+    """Poll the source every `poll` seconds, and return each rollout."""
+    gate = canary.build_gate(**edit)
     test, counters = build_hypotheses(gate), ORDERS if gate.counters else None
     query = GateQuery(
         gate="", metric=gate.metric, comparison=gate.comparison, stable="", candidate=""
@@ -136,13 +150,13 @@ def judge_canaries(
         Run(replace(query, stable=f"{one}-a", candidate=f"{one}-b", counters=counters), Evidence())
         for one in names
     ]
-    for second in polls:
+    for second in range(START - poll, START + canary.seconds, poll):
         set_clock(second)
         active = [run for run in runs if run.evidence.verdict is not Verdict.HARM]
         windows = source.windows("", tuple(run.query for run in active))
         judged = update_all(
             [
-                (test, run.evidence, _add_share(one, second))
+                (test, run.evidence, canary.apply_weight(one, second))
                 for run, one in zip(active, windows, strict=True)
             ]
         )
@@ -152,11 +166,6 @@ def judge_canaries(
             if evidence.verdict is Verdict.SAFE:
                 run.safe_after = min(run.safe_after, run.seconds)
     return runs
-
-
-def _add_share(window: Window, second: int) -> Window:
-    """Set the expected share as the rollout rules do, once the weight has settled."""
-    return replace(window, share=WEIGHT if second - (window.age or 5) >= START + 30 else None)
 
 
 def judge_in_memory(canary: Canary, runs: int, poll: int = 5, **edit: object) -> list[Run]:
@@ -171,6 +180,5 @@ def judge_in_memory(canary: Canary, runs: int, poll: int = 5, **edit: object) ->
     def set_clock(second: int) -> None:
         memory.now = begin + second * 1000 + 500
 
-    polls = range(START - poll, START + canary.seconds, poll)
     source = source_on(memory, RUNTIME, refresh_seconds=0.1)
-    return judge_canaries(source, set_clock, canary.build_gate(**edit), names, polls)
+    return judge_canaries(source, set_clock, canary, names, poll, **edit)

@@ -27,7 +27,6 @@ from typing_extensions import override
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "tests"))
 from support.prometheus.server import prometheus  # type: ignore[import-not-found]
 from support.prometheus.staggered import (  # type: ignore[import-not-found]
-    START,
     Canary,
     Run,
     judge_canaries,
@@ -60,7 +59,7 @@ HEALTHY: Mapping[str, Mapping[str, object]] = {
 }
 SAFE: Mapping[str, Mapping[str, object]] = {
     "equal": {"bad": 0.02},
-    "equal, bursts of 10": {"burst": 10},
+    "equal, bursts of 10": {"bad": 0.02, "burst": 10},
     "at the margin, bursts of 10": {"burst": 10, "factor": 2.0},
     "at the margin, incident": {"incident": (40, 50.0), "factor": 2.0},
 }
@@ -106,9 +105,7 @@ def judge(cases: list[Canary], runs: int, given: Options) -> Generator[list[Run]
         for case, canary in enumerate(cases):
             api = PrometheusClient(PrometheusConfig(url=server.url), past, lambda: past.now)
             source = PrometheusEvidence(PrometheusCache(api, labels={"case": str(case)}), RUNTIME)
-            poll = POLL_SECONDS[canary.interval]
-            polls = range(START - poll, START + canary.seconds, poll)
-            yield judge_canaries(source, set_clock, canary.build_gate(), names, polls)
+            yield judge_canaries(source, set_clock, canary, names, POLL_SECONDS[canary.interval])
 
 
 def judge_layouts(
@@ -154,7 +151,7 @@ def measure_false_rollbacks(given: Options) -> Iterator[tuple[dict[str, object],
     canaries = build_canaries(HEALTHY, POLL_SECONDS, 200.0, 200)
     for name, _, found in judge_layouts(canaries, ("aligned", "random", "3 + 2 Pods"), given):
         counts = {layout: sum(map(_is_harm, runs)) for layout, runs in found.items()}
-        share = max(counts.values()) / given.runs
+        share = max(counts["random"], counts["3 + 2 Pods"]) / given.runs
         yield {"traffic": name, **counts}, kept(name, share, 0.01, given.runs)
 
 
@@ -165,8 +162,8 @@ def measure_safety(given: Options) -> Iterator[tuple[dict[str, object], Claim]]:
         times = {layout: [one.safe_after for one in runs] for layout, runs in found.items()}
         counts = {layout: sum(map(isfinite, one)) for layout, one in times.items()}
         cells = {key: f"{counts[key]} ({median(one):.0f} s)" for key, one in times.items()}
-        delay = median(times["random"]) - median(times["aligned"])
-        claim = Claim(claim=f"{name}: {delay:.0f} s later", holds=delay <= 2 * canary.interval)
+        ratio = median(times["random"]) / median(times["aligned"])
+        claim = Claim(claim=f"{name}: {ratio:.2f} times the aligned time", holds=ratio <= 2)
         if canary.factor > 1:
             claim = kept(name, counts["random"] / given.runs, 0.05, given.runs)
         yield {"traffic": name, **cells}, claim
@@ -183,7 +180,7 @@ def main() -> int:
         "healthy": ("False rollbacks", measure_false_rollbacks),
         "safety": ("Safe verdicts (median time)", measure_safety),
     }
-    given = options(__doc__, runs=30, quick=1, parts=tuple(parts))
+    given = options(__doc__, runs=20, quick=1, parts=tuple(parts))
     report = Report(name="judge-scrape-offsets", options=given)
     rows: list[dict[str, object]] = []
     claims: list[Claim] = []

@@ -1,4 +1,4 @@
-"""The candidate's expected share for SampleRatio, if it was constant throughout a window."""
+"""Whether the weight was constant throughout a window, and the share that SampleRatio expects."""
 
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -23,24 +23,26 @@ def find_steady_since(status: Status, seen: Observation) -> datetime | None:
 
 def find_expected_share(status: Status, state: GateState, seen: Observation) -> int | None:
     """Return the candidate's desired percentage throughout the current window, if known."""
-    if status.steady_since is None or state.seen_at is None:
-        return None
     weight = status.routing.weight
-    if seen.serving.routes != status.routing.routes or not 0 < weight < ALL_TRAFFIC:
-        return None
-    settled = status.steady_since + SETTLING_TIME
-    return weight if settled <= state.seen_at else None
+    return weight if 0 < weight < ALL_TRAFFIC and _is_settled(status, state.seen_at, seen) else None
 
 
-def add_expected_share(
-    status: Status, state: GateState, window: Window, seen: Observation
-) -> Window:
-    """Add the candidate's expected share to a SampleRatio window. Others are unchanged."""
-    if state.test.metric != Metric.SAMPLE_RATIO:
-        return window
+def _is_settled(status: Status, since: datetime | None, seen: Observation) -> bool:
+    if status.steady_since is None or since is None:
+        return False
+    is_routed = seen.serving.routes == status.routing.routes
+    return is_routed and status.steady_since + SETTLING_TIME <= since
+
+
+def apply_weight(status: Status, state: GateState, window: Window, seen: Observation) -> Window:
+    """Add the expected share for SampleRatio, or remove the doubt about a change of the weight."""
     if window.age and state.seen_at:
         state = replace(state, seen_at=min(state.seen_at, seen.now - timedelta(seconds=window.age)))
-    return replace(window, share=find_expected_share(status, state, seen))
+    if state.test.metric == Metric.SAMPLE_RATIO:
+        return replace(window, share=find_expected_share(status, state, seen))
+    if window.offset and _is_settled(status, state.seen_at, seen):
+        return replace(window, offset=replace(window.offset, step_bad=()))
+    return window
 
 
 def count_expected(window: Window) -> float:

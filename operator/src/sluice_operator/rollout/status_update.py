@@ -29,7 +29,7 @@ from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.new_inputs import find_new_inputs
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.sample_ratio import (
-    add_expected_share,
+    apply_weight,
     count_expected,
     find_steady_since,
 )
@@ -90,7 +90,7 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
     if gate is None:
         return status
     state = get_gate_state(gate, status)
-    window = add_expected_share(status, state, window, seen)
+    window = apply_weight(status, state, window, seen)
     if problem := problem_of(state.test, window):
         state = _postpone_window(state, window, problem, seen)
     elif _compares_unlike_models(spec, gate, seen):

@@ -367,6 +367,8 @@ class ScrapeOffset:
     """How many more of stable's requests may have been bad in the candidate's period, for each
     latency boundary. Empty while stable's share of bad requests is steady.
     """
+    step_bad: tuple[int, ...] = ()
+    """How many more may have been bad if the weight changed too. Otherwise the core removes it."""
     is_unsteady: bool = False
     """Whether only stable's counts have a shared incident, or Pods changed. It adds no safety."""
     shift: int = 0
@@ -479,7 +481,7 @@ class Window:
     if it changed during the window or was not yet applied.
     """
     age: Annotated[float, Field(exclude_if=operator.not_)] = field(default=0.0, compare=False)
-    """SampleRatio: the seconds since the earliest counted request, if the counts arrive late."""
+    """The seconds since the earliest counted request, if a change of the weight matters."""
     offset: Annotated[ScrapeOffset | None, Field(exclude_if=operator.not_)] = None
     """Set if the two arms may have met different conditions."""
     by_user: Annotated[bool, Field(exclude_if=operator.not_)] = False

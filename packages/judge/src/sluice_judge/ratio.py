@@ -76,8 +76,9 @@ def add_nearby_bad(counts: FloatArray, nearby: Sequence[int]) -> FloatArray:
 
 
 def get_nearby_bad(window: Window, boundary: int = 0) -> int:
-    """Return `ScrapeOffset.nearby_bad` at a latency boundary, or for the arms."""
-    return sum(window.offset.nearby_bad[boundary : boundary + 1]) if window.offset else 0
+    """Return the bad requests in doubt at a latency boundary, or for the arms."""
+    doubts = (window.offset.nearby_bad, window.offset.step_bad) if window.offset else ()
+    return sum(one[boundary] for one in doubts if boundary < len(one))
 
 
 @dataclass(frozen=True, slots=True)

@@ -124,7 +124,7 @@ class MixtureTest(ABC):
         wealth: dict[str, Iterable[Any]] = {"harm": rows(harm)}
         if test.max_burst:
             sums = np.array([one.bursts or NO_BURST_SUMS for one in evidence])
-            wealth["bursts"] = rows(add_burst_sums(sums, self.select_series(counts), counts))
+            wealth["bursts"] = rows(add_burst_sums(sums, self.select_series(plain), plain))
             if test.max_burst > 1:
                 factors, safe_factors = self.allow_for_bursts(test, counts, sums)
                 if counts is not plain:

@@ -34,6 +34,7 @@ def count_rollbacks(canary: Canary, runs: int = 4, **edit: object) -> int:
         (15, 5, {"offset": 0.5, "metric": "LatencyExceedance"}),
         (15, 5, {"offset": 0.5, "metric": "RejectionRate", "factor": 40.0}),
         (15, 5, {"offset": 0.5, "metric": "Counters"}),
+        (15, 15, {"offset": 0.5, "burst": 10, "surge": (30, 3.0)}),
     ],
 )
 def test_a_bad_candidate_is_found_within_twice_the_time_of_aligned_scrapes(interval, poll, edit):
@@ -63,7 +64,7 @@ def test_a_change_of_load_is_no_sample_ratio_mismatch_but_lost_requests_are(rece
 
 
 def test_an_equal_candidate_becomes_safe():
-    runs = judge_in_memory(Canary(interval=15, seconds=600, rate=200.0, pods=(2, 2)), 2, 15)
+    runs = judge_in_memory(Canary(interval=15, seconds=600, rate=800.0, pods=(2, 2)), 2, 15)
     assert all(isfinite(run.safe_after) for run in runs)
 
 
@@ -98,6 +99,20 @@ def test_the_end_of_a_shared_incident_proves_no_safety(bad, is_unsteady):
     window = ask(source_on(story.memory), cursor=str(story.at(27)))
     assert counts(window) == ((15_000, 5000), (1005, 5))
     assert window.offset.is_unsteady == is_unsteady
+
+
+def test_a_restart_of_stable_does_not_hide_its_part_of_an_incident():
+    story = Scraped()
+    for number, (good, bad) in enumerate(
+        ((0, 0), (9000, 900), (18_000, 1800), (900, 0), (9900, 0))
+    ):
+        story.scrape(15 * number, STABLE, c200=good, c500=bad)
+    for number, bad in enumerate((0, 100, 200, 250)):
+        story.scrape(15 * number + 1, CANDIDATE, c200=1000 * number, c500=bad)
+    story.go(61)
+    window = ask(source_on(story.memory), cursor=str(story.at(31)))
+    assert counts(window) == ((900, 0), (1050, 50))
+    assert window.offset.nearby_bad[0] / 900 >= 50 / 1050
 
 
 def test_a_waiting_window_reports_the_newest_errors_of_stable(story):

@@ -1,6 +1,7 @@
 """What the rules and the status make of windows whose revisions were scraped at other moments."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 from sluice.services.rollouts.gate_line import describe_gate
@@ -11,7 +12,7 @@ from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status_update import update_status
-from support.rollout.specs import CANDIDATE, sight, spec, status
+from support.rollout.specs import CANDIDATE, NOW, sight, spec, status
 
 SPEC = spec(
     gates=[
@@ -72,3 +73,12 @@ def test_own_servers_share_failures_before_the_relative_gate_has_counted_them(ba
     waiting = window(NONE, NONE, offset=ScrapeOffset(latest=Arm(total=9000, bad=bad)))
     after = update_status(SPEC, before, sight(waiting, window(NONE, (1000, 200), "slo"))).status
     assert after.gates["slo"].doubt is doubt
+
+
+@pytest.mark.parametrize(("seconds", "verdict"), [(100, "Inconclusive"), (200, "Harm")])
+def test_an_incident_excuses_more_failures_only_while_the_weight_changes(seconds, verdict):
+    gates = {name: replace(one, seen_at=NOW) for name, one in create_gate_states(SPEC).items()}
+    before = status(gates=gates, steady_since=NOW - timedelta(seconds=seconds))
+    counted = window((9000, 200), (1000, 200), offset=ScrapeOffset(step_bad=(1800,)))
+    after = update_status(SPEC, before, sight(replace(counted, age=120.0))).status
+    assert after.gates["errors"].evidence.verdict == verdict

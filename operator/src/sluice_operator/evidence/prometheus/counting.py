@@ -213,11 +213,8 @@ def continue_counting(history: SampleHistory, cursor: Cursor) -> CountResult:
     for name, groups in arms.items():
         require_recent_samples(name, groups, history, cursor)
     complete = min(end, last_complete_time(tuple(arms.values()), history.snapshot.newest))
-    period = build_period(history, cursor, arms)
-    until, offset = choose_end(history, period, complete)
-    begin = period.find_begin() if period and period.is_split else history.snapshot.now
-    found = count_until(history, cursor, arms, until)
-    return replace(found, offset=offset, age=(history.snapshot.now - begin) / 1000)
+    until, offset, age = choose_end(history, build_period(history, cursor, arms), complete)
+    return replace(count_until(history, cursor, arms, until), offset=offset, age=age)
 
 
 def build_period(
@@ -239,15 +236,17 @@ def build_period(
 
 def choose_end(
     history: SampleHistory, period: Period | None, complete: int
-) -> tuple[int, ScrapeOffset | None]:
-    """Return where a window ends. It does not wait for scrapes that have stopped."""
-    assert history.snapshot.newest is not None
+) -> tuple[int, ScrapeOffset | None, float]:
+    """Return a window's end, offset and age. It does not wait for scrapes that have stopped."""
+    now, newest = history.snapshot.now, history.snapshot.newest
+    assert newest is not None
     if period is None:
-        return complete, None
-    until, offset = period.choose_end(complete, history.snapshot.newest)
-    if until <= period.start < complete < history.snapshot.now - STALE_MS:
-        return complete, ScrapeOffset(is_unsteady=True)
-    return until, offset
+        return complete, None, 0.0
+    until, offset = period.choose_end(complete, newest)
+    if until <= period.start < complete < now - STALE_MS:
+        until, offset = complete, period.force_end(complete)
+    needs_age = period.is_split or (offset and offset.step_bad)
+    return until, offset, (now - period.find_begin()) / 1000 if needs_age else 0.0
 
 
 def count_until(

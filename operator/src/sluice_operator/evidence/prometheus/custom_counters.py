@@ -56,6 +56,7 @@ class CustomCountResult:
     cursor: CustomCounterCursor
     arms: Mapping[str, Arm]
     offset: ScrapeOffset | None = None
+    age: float = 0.0
 
 
 def parse_counters(counters: Counters) -> tuple[CustomCounterQuery, CustomCounterQuery]:
@@ -101,13 +102,15 @@ def continue_counting_custom(
         *(end, bad_end, last_complete_time(tuple(arms.values()), total.snapshot.newest)),
         _complete_until(bad_arms, total.snapshot.newest),
     )
-    until, offset = choose_end(total, build_period(total, cursor.total, arms, bad_arms), complete)
+    period = build_period(total, cursor.total, arms, bad_arms)
+    until, offset, age = choose_end(total, period, complete)
     every = count_until(total, cursor.total, arms, until)
     failed = count_until(bad, cursor.bad, bad_arms, until) if until > cursor.bad.at else None
     return CustomCountResult(
         cursor=CustomCounterCursor(total=every.cursor, bad=failed.cursor if failed else cursor.bad),
         arms={name: _combine(name, arm, failed) for name, arm in every.arms.items()},
         offset=offset,
+        age=age,
     )
 
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace
 from itertools import combinations, pairwise, takewhile
 from math import ceil, sqrt
-from operator import add
+from sys import maxsize
 from typing import NamedTuple
 
 from sluice_core.types import Arm, ScrapeOffset
@@ -73,6 +73,10 @@ class Processes:
         counted = (group.last(start - STALE_MS, start) for group in self.groups)
         return min(filter(None, counted), default=start)
 
+    def list_recent(self, start: int) -> list[CounterGroup]:
+        """Return the processes that were not yet gone at a cursor."""
+        return [group for group in self.groups if group.newest > start - STALE_MS]
+
     def is_awaited(self, after: int, until: int) -> bool:
         """Return whether a process has no scrape in the range, and was not due for one."""
         return any(
@@ -107,9 +111,19 @@ class Period:
                 return end, self._add_latest(offset, end)
         return self.start, self._add_latest(_NO_DOUBT, self.start)
 
+    def force_end(self, end: int) -> ScrapeOffset | None:
+        """Return the doubt of a window that cannot wait any longer."""
+        if self.is_split:
+            return ScrapeOffset(is_unsteady=True)
+        return self._compare_rates(end, newest=maxsize)
+
     def find_begin(self) -> int:
         """Return the time of the earliest request that the next window can contain."""
         return min(one.find_begin(self.start) for one in (self.stable, self.candidate))
+
+    @property
+    def _recent(self) -> list[CounterGroup]:
+        return self.stable.list_recent(self.start) + self.candidate.list_recent(self.start)
 
     def _has_all_processes(self, end: int) -> bool:
         is_awaited = any(one.is_awaited(self.start, end) for one in (self.stable, self.candidate))
@@ -142,11 +156,14 @@ class Period:
             return None if is_early else _NO_DOUBT
         if is_due:
             return None
-        begin = self.candidate.find_begin(self.start)
+        # Requests that no scrape has counted may have been like those before the window.
+        is_whole = all(_is_regular(one, self.start, end - one.interval) for one in self._recent)
+        begin = self.candidate.find_begin(self.start) if is_whole else 0
         earlier = self.stable.count(lambda one: (max(ranges[0](one)[0], begin), self.start))
         bounds = (_bound_extra(own, earlier, later, edge) for edge in range(len(own.bad)))
         return ScrapeOffset(
-            nearby_bad=tuple(map(add, bounds, _allow_for_step(stable, candidate))),
+            nearby_bad=tuple(bounds),
+            step_bad=_allow_for_step(own),
             is_unsteady=_misses_incident(stable, candidate),
         )
 
@@ -155,9 +172,8 @@ class Period:
         ranges = self._list_ranges(end)[:2]
         if self.is_split or not any(self.candidate.count(ranges[1]).bad):
             return _NO_DOUBT
-        stable, candidate = (list(map(one.count, ranges)) for one in (self.stable, self.candidate))
-        nearby = () if _is_steady(stable) else _allow_for_step(stable, candidate)
-        return ScrapeOffset(nearby_bad=nearby) if any(nearby) else _NO_DOUBT
+        stable = list(map(self.stable.count, ranges))
+        return ScrapeOffset(step_bad=() if _is_steady(stable) else _allow_for_step(stable[1]))
 
     def _is_stable_due(self, end: int, newest: int) -> bool:
         """Return whether a scrape of stable that reaches past the end can still arrive."""
@@ -174,12 +190,9 @@ class Period:
 
     def _compare_loads(self, end: int) -> ScrapeOffset:
         """Estimate stable's requests in the candidate's period by linear interpolation."""
-        stable, candidate = (
-            [group for group in one.groups if group.newest > self.start - STALE_MS]
-            for one in (self.stable, self.candidate)
-        )
-        if not all(_is_regular(group, self.start, end) for group in (*stable, *candidate)):
+        if not all(_is_regular(group, self.start, end) for group in self._recent):
             return ScrapeOffset(is_unsteady=True)
+        stable, candidate = (one.list_recent(self.start) for one in (self.stable, self.candidate))
         spans = [(group.last(0, self.start) or 0, group.last(0, end) or 0) for group in candidate]
         shifted = sum(_interpolate(one, *span) for one in stable for span in spans) / len(spans)
         ranges = self._list_ranges(end)
@@ -229,14 +242,12 @@ def _is_worse(one: Counts, other: Counts) -> bool:
     return is_higher and not _is_steady((one, other))
 
 
-def _allow_for_step(stable: Sequence[Counts], candidate: Sequence[Counts]) -> tuple[int, ...]:
+def _allow_for_step(stable: Counts) -> tuple[int, ...]:
     """Return the extra bad requests of stable that make up for a weight change in an incident.
 
     The candidate then gets more of its requests during the incident (Simpson's paradox).
     """
-    pairs = zip(stable, candidate, strict=True)
-    has_step = not _is_steady(Counts(old.total + new.total, (new.total,)) for old, new in pairs)
-    return tuple(bad * (_MAX_STEP - 1) * has_step for bad in stable[1].bad)
+    return tuple(bad * (_MAX_STEP - 1) for bad in stable.bad)
 
 
 def _bound_extra(own: Counts, earlier: Counts, later: Counts, edge: int) -> int:

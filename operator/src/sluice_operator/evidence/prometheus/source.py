@@ -352,6 +352,7 @@ class PrometheusEvidence:
             stable=found.arms.get(question.stable),
             candidate=found.arms.get(question.candidate),
             offset=found.offset,
+            age=found.age,
         )
 
     def _count(self, question: GateQuery, query: CounterQuery) -> CountResult:
