@@ -117,7 +117,9 @@ spec:
                 minimum: 1
               holds:
                 description: 'Keys from `status.holds` that the user saw. The action releases no other
-                  hold. Default: the holds that the status listed when the operator received the action.'
+                  hold. Default: the holds that the status listed when the operator received the action,
+                  without findings and suspicions. To keep a model whose promotion labels contradict,
+                  list `VerdictOverturned`.'
                 type: array
                 items:
                   type: string

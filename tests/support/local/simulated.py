@@ -13,6 +13,7 @@ from sluice_kube.resources import ROLLOUT_ACTION, Object
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
+from sluice_operator.rollout.acceptance import list_keys
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
@@ -100,6 +101,8 @@ class SimulatedLaptop:
     def ask(self, verb: ActionVerb, version: str) -> None:
         """Request an action as a user."""
         spec = {"target": NAME, "revision": revision_name(version), "verb": verb, "by": "jo"}
+        if verb is ActionVerb.ACCEPT:
+            spec |= {"holds": list(list_keys(self.status, verb, revision_name(version)))}
         metadata = {"namespace": NAMESPACE, "name": f"ask-{len(self.asked)}"}
         body = {"metadata": metadata, "spec": spec | {"reason": "because"}}
         self.asked.append(self.home.objects.create(ROLLOUT_ACTION, body))

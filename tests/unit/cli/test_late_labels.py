@@ -29,7 +29,9 @@ def test_an_overturned_promotion_fails_until_it_is_accepted(tmp_path):
     laptop.pass_time(2 * LATE)
     assert read_exit_codes(laptop.run(3)) == {ROLLED_BACK}
     with reconcile_in_background(laptop):
-        sluice.Client(home=laptop.home.root).rollout(NAME).accept("known")
+        sluice.Client(home=laptop.home.root).rollout(NAME).accept(
+            "known", findings=["VerdictOverturned"]
+        )
     assert read_exit_codes(laptop) == {PROMOTED}
 
 

@@ -89,14 +89,18 @@ def test_a_confirmation_does_not_release_a_later_finding(before_finding, console
 
 def test_an_approval_in_the_terminal_accepts_no_finding(before_finding):
     with reconcile_in_background(before_finding.run(12)):
-        assert "still held: Gate quality" in run(before_finding, "promote")
-        assert not before_finding.status.accepted
-        assert "accepted the findings of quality" in run(before_finding, "accept")
+        target, shown = Target(home=before_finding.home.root), []
+        approval = request_action(target, NAME, "Promote", "", confirm=shown.extend)
+        assert "still held: Gate quality" in approval.summary
+        assert not shown
+        assert not (before_finding.status.accepted)
+        acceptance = request_action(target, NAME, "Accept", "", confirm=shown.extend)
+        assert "accepted the findings of quality" in acceptance.summary
 
 
 @pytest.mark.parametrize(
     ("job_control", "answer", "is_accepted"),
-    [("-m", "n", False), ("-m", "y", True), ("+m", "", True)],
+    [("-m", "n", False), ("-m", "y", True), ("+m", "", False)],
 )
 def test_only_a_typed_command_asks_before_it_accepts_a_finding(
     before_finding, job_control, answer, is_accepted
@@ -109,13 +113,16 @@ def test_only_a_typed_command_asks_before_it_accepts_a_finding(
             assert "Gate quality found a trade-off" in screen.text
             screen.type(f"{answer}\n")
         screen.until_it_shows("exit=")
-    assert ("exit=0" in screen.text) == is_accepted
+    assert ("exit=0" in screen.text) == (answer != "n")
     assert "Traceback" not in screen.text
     assert bool(laptop.run(1).status.accepted) == is_accepted
 
 
 def test_a_script_accepts_only_the_findings_that_it_names(before_finding):
     with reconcile_in_background(laptop := before_finding.run(12)):
+        for words in (["accept"], ["skip"], ["promote"], ["promote", "--full"]):
+            assert "add `--findings quality/FlagsMoved`" in run(laptop, *words)
+        assert not laptop.home.rollouts.actions(NAME)
         assert "ignored" in run(laptop, "promote", "--full", "--findings", "none")
         assert "Gate quality" in run(laptop, "accept", "--findings", "ranking,quality/Harm")
         assert "still held" in run(laptop, "skip", "--findings", "none")
@@ -139,6 +146,11 @@ def test_python_releases_only_the_given_holds(before_finding):
     with reconcile_in_background(before_finding.run(12)):
         with pytest.raises(sluice.RolloutError, match="Gate quality"):
             rollout.promote(full=True, holds=earlier)
+        for act in (rollout.accept, rollout.skip, rollout.promote):
+            with pytest.raises(sluice.RolloutError, match=r"findings=\['quality/FlagsMoved'\]"):
+                act()
+        with pytest.raises(sluice.InvalidInputError, match="only one"):
+            rollout.accept(holds=earlier, findings="quality")
         with pytest.raises(sluice.InvalidInputError, match="holds"):
             rollout.accept(holds="Finding")
         rollout.accept(holds=rollout.status().holds)

@@ -56,9 +56,11 @@ def test_an_accepted_trade_off_is_promoted_and_explained(tmp_path):
         assert "Trade-off" in run(laptop, "get")
         status = open_rollout(laptop).status()
         assert status.gates[0].concern == "FlagsMoved"
-        assert all(one in status.message for one in ("changes recall from", ".accept()"))
+        assert "changes recall from" in status.message
+        assert ".accept(findings=['quality/FlagsMoved'])" in status.message
     with reconcile_in_background(laptop):
-        assert json.loads(run(laptop, "accept", "-m", "ok", "-o", "json"))["state"] == "done"
+        accepted = run(laptop, "accept", "-m", "ok", "--findings", "quality", "-o", "json")
+        assert json.loads(accepted)["state"] == "done"
     rollout = open_rollout(laptop.until(Phase.HEALTHY, 30).run(2))
     explanation = rollout.explain(html=tmp_path / "report.html")
     assert "accepted quality/FlagsMoved" in explanation.summary
@@ -78,7 +80,8 @@ def test_an_overturned_promotion_is_reported_until_it_is_accepted(overturned):
     rollout = open_rollout(overturned)
     assert ".undo()" in rollout.status().overturned
     with reconcile_in_background(overturned):
-        assert rollout.accept("known").overturned is None
+        assert "--findings VerdictOverturned" in run(overturned, "accept", "-o", "json")
+        assert rollout.accept("known", findings="VerdictOverturned").overturned is None
         assert json.loads(run(overturned, "accept", "-o", "json"))["state"] == "ignored"
 
 

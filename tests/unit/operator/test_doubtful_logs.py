@@ -49,7 +49,7 @@ def test_a_reading_that_makes_no_sense_needs_one_confirmation(site, concern):
     assert (status["phase"], find_gate(status)) == ("Paused", ("Inconclusive", concern))
     assert "fields and the labels" in status["message"]
     assert not [one for one in site.events if one.reason == "GateSafe" and "quality" in one.message]
-    site.home.ask("fraud", ActionVerb.ACCEPT, status["candidate"]["name"], "")
+    accept(site, status)
     site.run()
     assert site.run()["phase"] == "Recommended"
 
@@ -81,7 +81,7 @@ def test_shared_failures_stay_shared_when_both_versions_recover(site):
     for version in "12":
         site.log(version, ids, np.where(ids % 10, predictions, np.nan), mirrored=version == "2")
     site.run()
-    site.home.ask("fraud", ActionVerb.ACCEPT, site.run()["candidate"]["name"], "")
+    accept(site, site.run())
     site.run()
     ids, predictions = site.draw(6000)
     for version in "12":
@@ -267,3 +267,8 @@ def test_a_split_reports_that_callers_are_checked_only_if_they_are_logged(site, 
     site.apply(**spec)
     (limits,) = (one for one in site.run()["conditions"] if one["type"] == "ChecksLimited")
     assert ("`context`" in limits["message"]) is is_split
+
+
+def accept(site, status):
+    keys = tuple(one["key"] for one in status["holds"])
+    site.home.ask("fraud", ActionVerb.ACCEPT, status["candidate"]["name"], "", holds=keys)

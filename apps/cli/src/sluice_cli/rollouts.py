@@ -56,14 +56,13 @@ CARRIED_OUT, IGNORED = 0, 2
 
 
 def confirm_waivers(messages: Sequence[str]) -> None:
-    """Show what an action would waive and ask for confirmation, if a user has typed the command."""
-    if _is_typed():
-        for one in messages:
-            print_warning(one)
-        typer.confirm("Continue with this candidate anyway?", abort=True, err=True)
+    """Show what an action would waive and ask for confirmation."""
+    for one in messages:
+        print_warning(one)
+    typer.confirm("Continue with this model anyway?", abort=True, err=True)
 
 
-def _is_typed() -> bool:
+def is_typed() -> bool:
     """Return whether this process is the foreground job of an interactive shell.
 
     A script or a container can also have a terminal, and must not wait for input. Its commands

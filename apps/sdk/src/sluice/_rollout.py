@@ -134,18 +134,41 @@ class Rollout:
         return self._act("Resume", reason, holds=holds)
 
     def promote(
-        self, reason: str = "", *, full: bool = False, holds: Iterable[Hold] | None = None
+        self,
+        reason: str = "",
+        *,
+        full: bool = False,
+        holds: Iterable[Hold] | None = None,
+        findings: Iterable[str] | None = None,
     ) -> RolloutStatus:
         """Approve the waiting step or, with `full`, skip all remaining steps and their gates."""
-        return self._act("PromoteFull" if full else "Promote", reason, holds=holds)
+        return self._act(
+            "PromoteFull" if full else "Promote", reason, holds=holds, findings=findings
+        )
 
-    def accept(self, reason: str = "", *, holds: Iterable[Hold] | None = None) -> RolloutStatus:
-        """Accept a trade-off, or keep a model whose promotion late labels contradict."""
-        return self._act("Accept", reason, holds=holds)
+    def accept(
+        self,
+        reason: str = "",
+        *,
+        holds: Iterable[Hold] | None = None,
+        findings: Iterable[str] | None = None,
+    ) -> RolloutStatus:
+        """Accept a trade-off, or keep a model whose promotion late labels contradict.
 
-    def skip(self, reason: str = "", *, holds: Iterable[Hold] | None = None) -> RolloutStatus:
+        Like `promote` and `skip`, this waives only the findings in `holds`, or those that
+        `findings` names as `GATE`, `GATE/CONCERN` or `VerdictOverturned`.
+        """
+        return self._act("Accept", reason, holds=holds, findings=findings)
+
+    def skip(
+        self,
+        reason: str = "",
+        *,
+        holds: Iterable[Hold] | None = None,
+        findings: Iterable[str] | None = None,
+    ) -> RolloutStatus:
         """Skip the current step, including its analysis."""
-        return self._act("SkipStep", reason, holds=holds)
+        return self._act("SkipStep", reason, holds=holds, findings=findings)
 
     def abort(self, reason: str = "") -> RolloutStatus:
         """Roll back the candidate now."""
@@ -164,16 +187,30 @@ class Rollout:
 
     @public
     def _act(
-        self, verb: str, reason: str, *, force: bool = False, holds: Iterable[Hold] | None = None
+        self,
+        verb: str,
+        reason: str,
+        *,
+        force: bool = False,
+        holds: Iterable[Hold] | None = None,
+        findings: Iterable[str] | None = None,
     ) -> RolloutStatus:
         from sluice.services.rollouts.actions import request_action
         from sluice.services.rollouts.waiting import wait_for_revision
 
         reason = require_text(reason, "reason") if reason else ""
         keys = None if holds is None else _list_keys(holds)
+        named = None if findings is None else _list_findings(findings, holds)
         revision = wait_for_revision(self._target, self.name, self._model) if self._model else ""
         result = request_action(
-            self._target, self.name, verb, reason, force=force, revision=revision, holds=keys
+            self._target,
+            self.name,
+            verb,
+            reason,
+            force=force,
+            revision=revision,
+            holds=keys,
+            findings=named,
         )
         if result.state == "ignored":
             raise RolloutError(f"{verb} was ignored: " + result.warning, code="ActionIgnored")
@@ -246,6 +283,16 @@ def _list_keys(holds: object) -> tuple[str, ...]:
             f"`holds` is {holds!r}", hint="pass items of `status().holds`", code="InvalidValue"
         )
     return tuple(one.key for one in given if one.key)
+
+
+def _list_findings(findings: object, holds: object) -> list[str]:
+    is_list = isinstance(findings, Iterable) and not isinstance(findings, str)
+    if holds is not None:
+        raise InvalidInputError(
+            "both `holds` and `findings` are set", hint="pass only one", code="InvalidValue"
+        )
+    given: Any = findings if is_list else [findings]
+    return [require_text(one, "findings") for one in given]
 
 
 def _require_attempt(attempt: object) -> int:

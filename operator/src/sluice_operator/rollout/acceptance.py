@@ -1,5 +1,6 @@
 """Which trade-offs a user can accept, and whether a GovernancePolicy permits that."""
 
+from sluice_core.api.holds import select_keys
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance
 from sluice_core.types import Action, ActionVerb
@@ -16,6 +17,13 @@ def list_trade_offs(spec: Spec, status: Status) -> tuple[str, ...]:
         concerns = find_findings(spec, status)
         return tuple(sorted(f"{gate}/{concern}" for gate, concern in concerns.items()))
     return (OVERTURNED,) if status.follow_up and status.follow_up.overturned else ()
+
+
+def list_keys(status: Status, verb: ActionVerb, revision: str) -> tuple[str, ...]:
+    """Return the keys of an action whose user has seen all holds and findings of a revision."""
+    if verb is ActionVerb.ACCEPT and status.stable and status.stable.name == revision:
+        return (OVERTURNED,) if status.follow_up and status.follow_up.overturned else ()
+    return select_keys(status.holds, verb)
 
 
 def lacks_approval(

@@ -2,10 +2,18 @@
 
 from dataclasses import replace
 
-from sluice_core.api.holds import MAX_HOLD_TEXT, Hold, HoldKind, ManualPause, select_keys
+from sluice_core.api.holds import (
+    FINDING_KINDS,
+    MAX_HOLD_TEXT,
+    Hold,
+    HoldKind,
+    ManualPause,
+    select_keys,
+)
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message
 from sluice_core.phase import Outcome
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Action, Observation
 
 from sluice_operator.rollout.holds import list_holds
@@ -36,7 +44,12 @@ def adopt_attempt(spec: Spec, status: Status, seen: Observation) -> Status:
 
 
 def bind_actions(shown: tuple[Hold, ...], seen: Observation) -> Observation:
-    """Give each action without keys those of the holds that its user can have seen."""
+    """Give each action without keys those of the holds that its user can have seen.
+
+    Such an action does not show that its user knows of a finding, so it gets none of those.
+    """
+    if seen.rules >= PROOF_RULES:
+        shown = tuple(one for one in shown if one.kind not in FINDING_KINDS)
 
     def bind(action: Action) -> Action:
         if action.holds is not None:  # keys identify a step even if an edit has renumbered it

@@ -11,6 +11,7 @@ from sluice_core.types import Action, ActionVerb, GateQuery, ModelComparison, Re
 from sluice_judge.e_values import BoolArray
 from sluice_judge.policy import AMOUNT
 
+from sluice_operator.rollout.acceptance import list_keys
 from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.queries import build_queries
@@ -88,7 +89,8 @@ class ShadowRollout:
         """Execute a user's action, by default on the judged revision or else on stable."""
         revision = revision or self.status.judged_revision or self.status.stable
         assert revision is not None
-        self._pass(Action(id=f"{len(self.passes):09}", verb=verb, revision=revision.name))
+        name, keys = revision.name, list_keys(self.status, verb, revision.name) or None
+        self._pass(Action(id=f"{len(self.passes):09}", verb=verb, revision=name, holds=keys))
         self._settle()
 
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:

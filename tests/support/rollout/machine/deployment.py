@@ -5,7 +5,6 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import cache
 
-from sluice_core.api.holds import select_keys
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.backtest import Backtest, BacktestSums
 from sluice_core.clearance import Approval, Clearance, Effect, Requirement
@@ -15,7 +14,7 @@ from sluice_core.tally import TallyQuery
 from sluice_core.types import Action, ActionVerb, Difference, Routes, SignOff
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint, parse_status
 from sluice_operator.controller.status import StatusView
-from sluice_operator.rollout.acceptance import list_trade_offs
+from sluice_operator.rollout.acceptance import list_keys, list_trade_offs
 from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import format_rollout_id
@@ -195,7 +194,7 @@ class Deployment:
             verb=verb,
             revision=status.rejected[-1] if verb is ActionVerb.RETRY and status.rejected else name,
             step=status.step + 1 if client != "kubectl" else None,
-            holds=select_keys(status.holds, verb) if has_keys else None,
+            holds=list_keys(status, verb, name) if has_keys else None,
         )
         self._oracle.views[action.id] = view if has_keys else now
         self._actions.append(action)

@@ -93,7 +93,7 @@ class Oracle:
             attempt.enter(moved.params["step"] - 1, get_traffic(done.before)[0], done.seen.now)
             attempt.note_condition(after, done.seen)
         if action and action.revision == done.before.candidate.name:
-            self._follow_action(action, shown, set(reasons))
+            self._follow_action(action, shown, set(reasons), done.seen.rules)
         if reasons.keys() & {"StepStarted", "Promoting"}:
             index = after.step if "StepStarted" in reasons else len(attempt.plan)
             attempt.enter(index, after.weight, done.seen.now)
@@ -104,7 +104,7 @@ class Oracle:
         elif attempt.is_paused and after.retreat.outcome is not Outcome.ROLLED_BACK:
             self._paused.add(after.candidate.name)
 
-    def _follow_action(self, action: Action, shown: View, reasons: set[str]) -> None:
+    def _follow_action(self, action: Action, shown: View, reasons: set[str], rules: int) -> None:
         attempt = self.attempt
         view = self.views[action.id]
         if action.holds is None and not (shown.visit and shown.visit.step.approval):
@@ -112,6 +112,8 @@ class Oracle:
             view = replace(view, attempt=shown.attempt, visit=shown.visit, pause=shown.pause)
         elif action.holds is None:
             view = replace(view, pause=shown.pause)
+        if action.holds is None and rules >= PROOF_RULES:
+            view = replace(view, findings=frozenset())
         if action.verb is ActionVerb.PAUSE:
             if view.attempt == attempt.number and not attempt.is_paused:
                 self._expect("6 manual pause", "ActionIgnored" not in reasons, "refused")

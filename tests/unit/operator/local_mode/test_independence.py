@@ -15,6 +15,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.trainers import build_stated_event
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.lock import hold_lock
+from sluice_operator.rollout.acceptance import list_keys
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS
 from support.local.audited import AuditedLaptop
@@ -150,7 +151,8 @@ def run_shadow(laptop, pairs, **policy):
 
 
 def act(laptop, verb, revision):
-    laptop.home.ask(NAME, verb, revision.name, "because")
+    keys = list_keys(laptop.status, verb, revision.name) or None
+    laptop.home.ask(NAME, verb, revision.name, "because", holds=keys)
     return laptop.run(2).read_log(AuditKind.ACTION)[-1].data["state"]
 
 

@@ -79,6 +79,9 @@ class Held(Rollout):
         self.queue += (Action(id=number, verb=verb, revision=revision.name, by="ann", holds=holds),)
         return self
 
+    def accept(self):
+        return self.do(Verb.ACCEPT, self.keys(Verb.ACCEPT))
+
     def do(self, verb, holds=None, revision=None):
         return self.ask(verb, holds, revision).wait(0)
 
@@ -148,7 +151,7 @@ def test_the_message_of_a_pause_step_reports_a_finding():
     assert rollout.blocking == ["Finding", "PauseStep"]
     assert "gate recall" in rollout.status.message
     assert "sluice rollout accept" in rollout.status.message
-    assert "sluice rollout resume" in rollout.do(Verb.ACCEPT).status.message
+    assert "sluice rollout resume" in rollout.accept().status.message
     assert rollout.do(Verb.RESUME).status.weight == 10
 
 
@@ -230,7 +233,14 @@ def test_an_action_does_not_accept_harm_that_its_user_did_not_see(verb, has_keys
     else:
         rollout.ask(verb).wait(DAY)
     assert (rollout.outcome, rollout.status.accepted) == ("TradeOff", ())
-    assert rollout.do(Verb.ACCEPT).do(Verb.PROMOTE).outcome == "Healthy"
+    assert rollout.accept().do(Verb.PROMOTE).outcome == "Healthy"
+
+
+@pytest.mark.parametrize("verb", [Verb.PROMOTE, Verb.SKIP_STEP, Verb.PROMOTE_FULL, Verb.ACCEPT])
+def test_an_action_waives_listed_harm_only_if_it_names_it(verb):
+    rollout = Held([MIRROR, APPROVAL], loses_a_class(), (RECALL,)).wait(DAY)
+    assert (rollout.do(verb).outcome, rollout.status.accepted) == ("TradeOff", ())
+    assert rollout.do(verb, rollout.keys(verb)).status.accepted == ("recall/Harm",)
 
 
 @pytest.mark.parametrize(
@@ -242,7 +252,7 @@ def test_a_finding_outlasts_an_edit_of_its_gate(gate):
     rollout = Held([MIRROR, LONG], loses_a_class(), (RECALL, errors)).wait(DAY)
     assert rollout.edit(gates=(gate, errors)).wait(5 * DAY).outcome == "TradeOff"
     assert rollout.status.kept_findings == ("recall/Harm",)
-    assert rollout.do(Verb.ACCEPT).wait(5 * DAY).outcome == "Healthy"
+    assert rollout.accept().wait(5 * DAY).outcome == "Healthy"
 
 
 def test_a_finding_outlasts_a_restart_that_loses_its_evidence():
@@ -371,3 +381,9 @@ def test_a_rule_that_always_promotes_has_no_effect(position, monkeypatch):
     rollout = Held([MIRROR, APPROVAL], gates=(OBJECTIVE,)).do(Verb.PROMOTE)
     assert (rollout.outcome, rollout.status.peak_weight) == ("Unproven", 0)
     assert rollout.do(Verb.ABORT).outcome == "RolledBack"
+
+
+def test_keeping_a_contradicted_promotion_requires_the_name_of_its_finding():
+    rollout = Held([MIRROR, JUDGE], loses_a_class(), (QUALITY, RECALL)).wait(2 * DAY)
+    assert rollout.do(Verb.ACCEPT).status.follow_up.overturned
+    assert rollout.do(Verb.ACCEPT, ("VerdictOverturned",)).status.follow_up is None

@@ -43,7 +43,9 @@ def build_status(plan, e_harm=60.0, **changes):
 
 
 def settle(plan, current, *verbs):
-    actions = tuple(Action(id="1", verb=verb, revision=CANDIDATE.name) for verb in verbs)
+    shown = decide(plan, current, sight()).status.holds if verbs else ()
+    keys = tuple(one.key for one in shown)
+    actions = tuple(Action(id="1", verb=one, revision=CANDIDATE.name, holds=keys) for one in verbs)
     for _ in range(3):
         if current.step == 1:
             current = decide(plan, current, replace(sight(), actions=actions)).status

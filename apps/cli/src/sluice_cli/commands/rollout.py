@@ -28,7 +28,8 @@ FindingsOption = Annotated[
     str | None,
     typer.Option(
         metavar="LIST",
-        help="accept only these findings, as comma-separated GATE or GATE/CONCERN, or `none`",
+        help="accept only these findings, as comma-separated GATE or GATE/CONCERN, or `none`; a"
+        " script accepts no others",
     ),
 ]
 AttemptOption = Annotated[int, typer.Option(help="attempt number; 0 for the latest")]
@@ -153,11 +154,12 @@ def _request_action(
 ) -> int:
     from sluice.services.rollouts.actions import request_action
 
-    from sluice_cli.rollouts import confirm_waivers, report_result
+    from sluice_cli.rollouts import confirm_waivers, is_typed, report_result
 
     named = None if findings is None else {one.strip() for one in findings.split(",")} - {"none"}
+    confirm = confirm_waivers if is_typed() else None
     result = request_action(
-        target, name, verb, reason, force=force, findings=named, confirm=confirm_waivers
+        target, name, verb, reason, force=force, findings=named, confirm=confirm
     )
     return report_result(result, output)
 

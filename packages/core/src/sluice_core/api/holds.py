@@ -51,6 +51,10 @@ class HoldKind(StrEnum):
     """The GovernancePolicy holds a change to stable's settings. It is no input of a decision."""
 
 
+FINDING_KINDS = frozenset({HoldKind.FINDING, HoldKind.SUSPICION})
+"""The holds that report evidence against the candidate. An action waives them only by name."""
+
+
 class Forbids(StrEnum):
     """What a hold prevents. No hold prevents an abort, a rollback or an undo."""
 

@@ -38,7 +38,8 @@ class ActionSpec(ApiModel):
     """The step that the user saw, from 1. Promote, Resume and SkipStep are ignored at any other."""
     holds: Annotated[tuple[HoldKey, ...], Field(max_length=MAX_HOLDS)] | None = None
     """Keys from `status.holds` that the user saw. The action releases no other hold. Default: the
-    holds that the status listed when the operator received the action."""
+    holds that the status listed when the operator received the action, without findings and
+    suspicions. To keep a model whose promotion labels contradict, list `VerdictOverturned`."""
 
 
 class ActionStatus(StatusModel):

@@ -20,7 +20,9 @@ from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.model_names import name_model, name_models
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts, choose_revision
+from sluice_operator.rollout.acceptance import list_keys
 from sluice_operator.rollout.default_quality import require_quality
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.holds import forbids_next_step
 from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Status
@@ -30,7 +32,6 @@ from sluice.services.installation.target import Target
 from sluice.services.rollout_page.steps import describe_step
 from sluice.services.rollouts.actions import (
     ActionResult,
-    choose_keys,
     reject_repeated_undo,
     submit_action,
 )
@@ -362,9 +363,11 @@ def submit_offer(
         _check_no_step_pending(rollouts, body, verb, action)
     step = seen.step if verb in ENDS_STEP else None
     status = parse_status(body)
-    current = tuple(one.key for one in status.holds if one.key in (holds or ()))
-    is_bound = holds is not None and status.holds and verb in _BYPASSES | ENDS_STEP
-    keys = current if is_bound else choose_keys(status, verb)
+    keys: tuple[str, ...] | None = None
+    if OVERTURNED in list_keys(status, verb, seen.revision):  # only this finding offers Accept
+        keys = (OVERTURNED,)
+    elif holds is not None and status.holds and verb in _BYPASSES | ENDS_STEP:
+        keys = tuple(one.key for one in status.holds if one.key in holds)
     return submit_action(
         target, rollouts, name, verb, seen.revision, reason, key=action, step=step, holds=keys
     )

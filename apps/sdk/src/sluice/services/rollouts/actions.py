@@ -1,13 +1,13 @@
 """Requests rollout actions, and describes their results and what to do if they had no effect."""
 
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Literal
 
 from sluice_base.text import Text
-from sluice_core.api.holds import Hold, HoldKind, select_keys
+from sluice_core.api.holds import FINDING_KINDS, HoldKind
 from sluice_core.errors import SpecError
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Action, ActionVerb, Revision
@@ -15,13 +15,13 @@ from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
 from sluice_kube.resources import ROLLOUT_ACTION
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.status import Status
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.stored_text import PROMOTE_FULLY, parse_stored
 from sluice.services.rollouts.status import open_rollouts
+from sluice.services.rollouts.waivers import Confirm, UnnamedFindingError, choose_keys
 
 ANSWER_SECONDS, ANSWER_POLL_SECONDS = 5.0, 0.1
 """How long a command waits for an action's result, which covers several controller passes."""
@@ -35,8 +35,6 @@ _CANDIDATE_VERBS = {
     ActionVerb.SKIP_STEP: "skip",
 }
 """The actions that apply to a rollout in progress, with their commands."""
-_FINDINGS = frozenset({HoldKind.FINDING, HoldKind.SUSPICION})
-_EVIDENCE = _FINDINGS | {HoldKind.PROOF, HoldKind.OBJECTIVE, HoldKind.ANALYSIS}
 _PROMOTE_ADVICE = Text(
     ". `promote` only approves a step that is waiting for approval; use `skip` to end any"
     " other step, or {} to skip all remaining steps",
@@ -67,15 +65,14 @@ def request_action(  # noqa: PLR0913 - the options of the commands
     revision: str = "",
     holds: tuple[str, ...] | None = None,
     findings: Collection[str] | None = None,
-    confirm: Callable[[Sequence[str]], None] | None = None,
+    confirm: Confirm | None = None,
 ) -> ActionResult:
     """Request an action, and return its result.
 
     Wait briefly for the result, so that an ignored action is not mistaken for a completed one.
     With `revision`, the controller ignores the action unless it applies to that revision.
-    `holds` are the keys of the holds that the user saw, if the caller knows them. `confirm`
-    receives any findings and missing proofs that the action would waive, and raises to cancel it.
-    With `findings`, the action accepts only those, each given as `GATE` or `GATE/CONCERN`.
+    `holds` are the keys of the holds that the user saw, if the caller knows them. Otherwise,
+    `choose_keys` selects them with `findings` and `confirm`.
 
     Raises:
         SpecError: The action repeats an undo, and `force` is not set.
@@ -88,37 +85,13 @@ def request_action(  # noqa: PLR0913 - the options of the commands
     status = parse_status(rollouts.find(name))
     if verb == ActionVerb.UNDO and not force:
         reject_repeated_undo(target, status)
-    if findings is not None:
-        is_stable = status.stable is not None and status.stable.name == chosen
-        if verb == ActionVerb.ACCEPT and is_stable and OVERTURNED not in findings:
-            why = f"{name} has no candidate, and the named findings do not include {OVERTURNED}"
-            return ActionResult(state="ignored", summary="", warning=why)
-        permitted = (one for one in status.holds if _is_permitted(one, findings))
-        holds = select_keys(permitted, ActionVerb(verb))
-    holds = choose_keys(status, ActionVerb(verb)) if holds is None else holds
-    waived = [one for one in status.holds if one.kind in _EVIDENCE and one.key in (holds or ())]
-    if confirm and waived:
-        confirm([one.message for one in waived])
-    return submit_action(target, rollouts, name, ActionVerb(verb), chosen, reason, holds=holds)
-
-
-def _is_permitted(hold: Hold, findings: Collection[str]) -> bool:
-    if hold.kind not in _FINDINGS:
-        return True
-    concern = hold.key.rpartition("/")[2] if hold.kind == HoldKind.FINDING else "Suspected"
-    return hold.subjects[0] in findings or f"{hold.subjects[0]}/{concern}" in findings
-
-
-def choose_keys(status: Status, verb: ActionVerb) -> tuple[str, ...] | None:
-    """Return the keys for a user who may have read the status long ago.
-
-    Consent to a step does not cover a finding, which may have appeared since. None leaves the
-    choice to the controller, so that an action can be queued after another one.
-    """
-    others = [one for one in status.holds if one.kind not in _FINDINGS]
-    is_awaited = any(one.needs_user and verb in one.actions for one in others)
-    is_consent = is_awaited and verb in {ActionVerb.PROMOTE, ActionVerb.RESUME}
-    return select_keys(others if is_consent else status.holds, verb) or None
+    action = ActionVerb(verb)
+    if holds is None or findings is not None:
+        try:
+            holds = choose_keys(status, action, chosen, findings, confirm)
+        except UnnamedFindingError as error:
+            return ActionResult(state="ignored", summary="", warning=error.problem)
+    return submit_action(target, rollouts, name, action, chosen, reason, holds=holds)
 
 
 def submit_action(  # noqa: PLR0913 - the fields of a RolloutAction
@@ -192,8 +165,8 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
 def _describe_holds(asked: Action, status: Status) -> str:
     """Name the findings that an action has waived, and one that still holds the rollout."""
     named = (one for one in status.waivers if one.key in (asked.holds or ()))
-    waived = ", ".join(gate for one in named if one.kind in _FINDINGS for gate in one.subjects)
-    kinds = {*_FINDINGS, HoldKind.SUSPENDED}
+    waived = ", ".join(gate for one in named if one.kind in FINDING_KINDS for gate in one.subjects)
+    kinds = {*FINDING_KINDS, HoldKind.SUSPENDED}
     left = next((one.message for one in status.holds if one.blocking and one.kind in kinds), "")
     parts = waived and f"it accepted the findings of {waived}", left and f"still held: {left}"
     return "; ".join(filter(None, parts))

@@ -3,14 +3,15 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sluice_core.api.holds import Hold, HoldKind, parse_candidate_holds
+from sluice_core.api.holds import FINDING_KINDS, Hold, HoldKind, parse_candidate_holds
 
 from sluice.services.rollouts.view import RolloutView, name_models
+from sluice.services.rollouts.waivers import name_finding
 
 _RESUME: Final = "client.rollout({name!r}).resume()"
 _CALLS: Final[dict[str, str]] = {
     **dict.fromkeys((HoldKind.MANUAL_PAUSE, HoldKind.PAUSE_STEP, HoldKind.STEPS_EDITED), _RESUME),
-    **dict.fromkeys((HoldKind.FINDING, HoldKind.SUSPICION), "client.rollout({name!r}).accept()"),
+    **dict.fromkeys(FINDING_KINDS, "client.rollout({name!r}).accept(findings=[{finding!r}])"),
     **dict.fromkeys((HoldKind.CLEARANCE, HoldKind.PREVIEW), "client.approval_request({name!r})"),
     HoldKind.APPROVAL: "client.rollout({name!r}).promote()",
     HoldKind.BACKTEST: "client.backtest({name!r}, table)",
@@ -49,4 +50,6 @@ def name_call(name: str, hold: Hold, *, is_paused: bool) -> str:
     """Return a sentence with the call that ends a hold, or "" if only time or a repair does."""
     has_timed_out = hold.kind == HoldKind.ANALYSIS and is_paused
     call = _RESUME if has_timed_out else _CALLS.get(hold.kind)
-    return f"Call `{call.format(name=name)}`, or `abort()`" if call and hold.needs_user else ""
+    if not (call and hold.needs_user):
+        return ""
+    return f"Call `{call.format(name=name, finding=name_finding(hold))}`, or `abort()`"
