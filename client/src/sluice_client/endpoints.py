@@ -262,11 +262,6 @@ def submit(server: Server, kind: str, record: Mapping[str, Any]) -> Exchange[Sub
     response = yield from send(request, server.retries)
     document, subject = read_document(response), f"the {kind} for {record['request_id']!r}"
     match document:
-        case {"refused": [{"reason": "deployment: Extra inputs are not permitted"}]} if (
-            "deployment" in record
-        ):
-            rest = {name: value for name, value in record.items() if name != "deployment"}
-            return (yield from submit(server, kind, rest))  # an older ledger shares every record
         case {"refused": [{"reason": reason} as first, *_]}:
             code = first.get("code") or "InvalidRecord"
             raise InvalidInputError(f"{subject} was rejected: {reason}", code=code)

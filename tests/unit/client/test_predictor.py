@@ -204,14 +204,15 @@ def test_labels_and_events_are_retried_and_use_only_the_ledger_token(connect, ga
     assert gateway.bodies[-1]["records"][0]["request_id"] == result.request_id
 
 
-def test_outcomes_name_the_deployment_unless_they_are_shared_or_the_ledger_is_older(model, gateway):
+def test_outcomes_name_the_deployment_unless_they_are_shared(model, gateway):
     model.label("r1", 1)
     model.event("r1", "purchase", event_id=7, shared=True)
     refused = [{"index": 0, "reason": "deployment: Extra inputs are not permitted"}]
     gateway.script = [httpx.Response(422, json={"new": 0, "refused": refused})]
-    assert model.label("r1", 1).new == 1
+    with pytest.raises(InvalidInputError, match="deployment"):
+        model.label("r1", 1)
     named = [one["records"][0].get("deployment") for one in gateway.bodies]
-    assert named == [model.name, "*", model.name, None]
+    assert named == [model.name, "*", model.name]
 
 
 def test_a_label_without_a_prediction_warns_at_the_line_that_sent_it(model, gateway):

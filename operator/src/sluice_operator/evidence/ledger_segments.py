@@ -1,16 +1,13 @@
 """Reads labels from the ledger in total and by segment, with one call for both.
 
-A gate without segment columns, or with an older ledger service, uses the queries without segments.
-All of its predictions then count as untagged.
+A gate without segment columns uses the queries without segments.
 """
 
 from collections.abc import Iterable
-from contextlib import suppress
 from dataclasses import asdict
 
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ColumnCounts, GateQuery, LabelSums, SegmentCounts
-from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.queries import CohortClassQuery
 from sluice_ledger.records import MaturityQuery, PairQuery
@@ -20,8 +17,7 @@ from sluice_ledger.segments import CohortCounts, CohortSegments, PairedCounts, P
 def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegments:
     """Return the outcomes or the errors of the pairs, as the gate's metric requires."""
     if query.by:
-        with suppress(OutdatedServiceError):
-            return ledger.paired_segments(pairs, query.by, query.highest_error)
+        return ledger.paired_segments(pairs, query.by, query.highest_error)
     if query.metric == Metric.MEAN_ABSOLUTE_ERROR:
         errors = ledger.paired_errors(pairs, query.highest_error)
         total = PairedCounts(same=errors.count, sums=errors.sums)
@@ -42,8 +38,7 @@ def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegm
 def read_cohort(ledger: Ledger, due: MaturityQuery, query: GateQuery) -> CohortSegments:
     """Return the outcomes or the errors of one revision's mature predictions."""
     if query.by and query.only_class is None:
-        with suppress(OutdatedServiceError):
-            return ledger.cohort_segments(due, query.candidate, query.by, query.highest_error)
+        return ledger.cohort_segments(due, query.candidate, query.by, query.highest_error)
     if query.metric == Metric.MEAN_ABSOLUTE_ERROR:
         errors = ledger.cohort_errors(due, query.highest_error)
         total = CohortCounts(

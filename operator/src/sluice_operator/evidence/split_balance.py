@@ -1,11 +1,9 @@
 """Checks a split that Sluice does not control, before any gate compares its versions."""
 
-from contextlib import suppress
 from dataclasses import replace
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_ledger.balance import LABELS, Balance
-from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.queries import BalanceQuery
 
@@ -32,14 +30,13 @@ class SplitBalance:
     def update(self, ledger: Ledger, spec: Spec) -> None:
         """Read the new ticks. Labels are read no later than a gate counts them."""
         waits = [one.labels.maturity.total_seconds() for one in spec.gates if one.labels]
-        with suppress(OutdatedServiceError):
-            query = replace(self._query, cursor=self._context.cursor)
-            self._context = self._context.add(ledger.query(query))
-            if waits:
-                query = replace(
-                    query, cursor=self._labels.cursor, maturity_seconds=min(waits), of_labels=True
-                )
-                self._labels = self._labels.add(ledger.query(query))
+        query = replace(self._query, cursor=self._context.cursor)
+        self._context = self._context.add(ledger.query(query))
+        if waits:
+            query = replace(
+                query, cursor=self._labels.cursor, maturity_seconds=min(waits), of_labels=True
+            )
+            self._labels = self._labels.add(ledger.query(query))
 
     def describe_difference(self) -> str:
         """Return why the versions cannot be compared, or ""."""

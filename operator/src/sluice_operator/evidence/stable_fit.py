@@ -1,12 +1,10 @@
 """Adds to a window whether a stable server's predictions make sense with the labels."""
 
 from collections.abc import Callable
-from contextlib import suppress
 from dataclasses import dataclass, replace
 
 from sluice_core.types import GateQuery, Window
 from sluice_judge.pair_evidence import Concern
-from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.fit import Fit, Signal
 from sluice_ledger.interface import Ledger
 from sluice_ledger.queries import FitQuery
@@ -40,9 +38,8 @@ class StableFits:
         signal = getattr(check.fit, gate.checks_stable)
         if self._clock() >= check.due if signal in _DOUBTS else signal is not Signal.CLEAR:
             cursor = 0 if signal in _DOUBTS else check.fit.cursor
-            with suppress(OutdatedServiceError):
-                found = ledger.query(FitQuery(deployment=name, revision=gate.stable, cursor=cursor))
-                check.fit = check.fit if cursor and found.cursor == cursor else found
+            found = ledger.query(FitQuery(deployment=name, revision=gate.stable, cursor=cursor))
+            check.fit = check.fit if cursor and found.cursor == cursor else found
             check.due = self._clock() + RECHECK_SECONDS
         doubt = _DOUBTS.get(getattr(check.fit, gate.checks_stable))
         return replace(window, doubt=doubt.value) if doubt else window

@@ -7,7 +7,7 @@ from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import VS_ANCHOR
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.backtest import Backtest, BacktestSums
-from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES
+from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, PROOF_RULES
 from sluice_core.tally import Tally
 from sluice_core.types import Observation, Verdict
 from sluice_judge.backtest import (
@@ -36,6 +36,7 @@ UNTRUSTED = (
     "it has no trusted author, which the GovernancePolicy requires; run it again, in a cluster with"
     " the ledger's backtest-token"
 )
+_WITHOUT_DAYS = "an earlier release ran this backtest without comparing days; run it again"
 _WORN_OUT = (
     f"these rows or this candidate have been in {MAX_SUBMISSIONS} backtests already; use newer rows"
 )
@@ -90,6 +91,8 @@ def judge_backtest(
     """Return the status in which every gate on labelled pairs has judged the backtest."""
     gates, required = list_backtest_gates(spec), find_required_gates(spec)
     if any(one.stable.extent is None for one in backtest.sums):
+        if rules >= PROOF_RULES:
+            backtest = replace(backtest, against_safe=(*backtest.against_safe, _WITHOUT_DAYS))
         rules = FIRST_RULES  # a sharper test needs the sums by day, which earlier releases omit
     found = {
         one.name: _judge(one, status, backtest, rules, is_required=one in required) for one in gates

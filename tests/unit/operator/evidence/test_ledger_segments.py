@@ -112,16 +112,14 @@ def test_paired_errors_are_summed_by_segment(ledger, ask):
     assert ask(query, first).segments[0].segments[0].sums == (1, 1, 1, 1, 3, 9, 3)
 
 
-def test_an_older_service_gives_the_total_and_no_segments(ledger, ask, monkeypatch):
+def test_an_older_service_gives_no_counts_instead_of_unchecked_segments(ledger, ask, monkeypatch):
     def refuse(*_):
         raise OutdatedServiceError("too old")
 
     monkeypatch.setattr(type(ledger), "paired_segments", refuse)
     monkeypatch.setattr(type(ledger), "put_document", refuse)
-    first = ask(PAIRED)
-    add_pairs(ledger, "a101")
-    window = ask(PAIRED, first)
-    assert (window.pairs.worse, window.segments) == (1, (ColumnCounts(column="group", untagged=1),))
+    with pytest.raises(AssertionError, match="too old"):  # `ask` expects a window without an error
+        ask(PAIRED, ask(PAIRED))
 
 
 @pytest.mark.parametrize(("stable_tag", "untagged"), [("a", 0), ("", 1)])

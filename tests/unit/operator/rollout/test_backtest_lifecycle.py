@@ -11,6 +11,7 @@ from sluice_core.tally import ModelObjective
 from sluice_core.types import ActionVerb
 from sluice_judge.pairs.measures import MEASURES
 from sluice_ledger.url import open_ledger
+from sluice_operator.rollout.backtest import judge_backtest
 from support.rollout.backtests import (
     ACCURACY,
     BINARY,
@@ -183,3 +184,18 @@ def test_a_backtest_waits_until_the_operator_has_read_all_live_labels(ledger):
     rollout.windows = read
     rollout.advance(1)
     assert (rollout.status.phase, rollout.status.peak_weight) == ("RolledBack", 0)
+
+
+def test_a_backtest_without_sums_by_day_must_be_run_again(ledger):
+    rollout = BacktestRollout(ledger, SQUARED, AMOUNT)
+    rollout.begin(draw_amounts(), delay=np.inf)
+    rollout.submit(draw_amounts())
+    done = next(one for one in rollout.passes if one.seen.backtest)
+    new = done.seen.backtest
+    sums = tuple(replace(one, stable=replace(one.stable, extent=None)) for one in new.sums)
+    fresh, old = (
+        judge_backtest(done.spec, done.decision.status, one).gates["quality"].backtest
+        for one in (new, replace(new, sums=sums))
+    )
+    assert (fresh.is_safe, old.is_safe) == (True, False)
+    assert "run it again" in old.obstacle
