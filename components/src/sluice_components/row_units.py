@@ -1,14 +1,16 @@
 """The times and groups of labelled rows, which decide how much independent evidence they are."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import numpy as np
 import pandas as pd
+import pyarrow as pa
 from numpy.typing import NDArray
 
 from sluice_components.cell_hashes import Hashes, RowHasher
+from sluice_components.table.local_times import find_offsets
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,6 +33,18 @@ class RowUnits:
             {name: values[rows] for name, values in self.segments.items()},
             None if self.weights is None else self.weights[rows],
         )
+
+    def to_local(self, timezone: str | None, cells: pa.ChunkedArray | None = None) -> "RowUnits":
+        """Return the units in local time, so that the judge's days begin at local midnight.
+
+        Args:
+            timezone: The source's zone.
+            cells: The time column as it was written, whose own zone or offsets take precedence.
+        """
+        if self.times is None:
+            return self
+        cells = pa.chunked_array([], pa.null()) if cells is None else cells
+        return replace(self, times=self.times + find_offsets(cells, self.times, timezone))
 
 
 def read_units(frame: pd.DataFrame, time: str | None, group: Sequence[str]) -> RowUnits:

@@ -204,7 +204,9 @@ def evaluate(
     )
     if champion and config.champion:
         judged = {one.column: assign_segments(one, frame) for one in segments[:MAX_SEGMENT_COLUMNS]}
-        challenger = replace(challenger, units=replace(units, segments=judged))
+        challenger = replace(
+            challenger, units=replace(units.to_local(config.timezone), segments=judged)
+        )
     compared = compare_with_champion(champion, config.champion, challenger, config.seed)
     if config.champion and not config.champion.metric:
         compared = check_harm(compared, is_refused=config.checks.objective)

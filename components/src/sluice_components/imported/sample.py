@@ -150,6 +150,10 @@ class SampleTable:
             [Column(name=c.name, type=c.type, nullable=True, personal=c.personal) for c in columns]
         )
 
+    def get_cells(self, name: str) -> pa.ChunkedArray | None:
+        """Return the unconverted cells of a column that has been read."""
+        return self._table[name] if name in self._table.column_names else None
+
     def read_as_written(self, name: str) -> "pd.Series[Any]":
         """Return any column in the type that pandas infers. Only empty strings are missing."""
         kind = self._find(name).type

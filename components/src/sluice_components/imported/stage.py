@@ -103,6 +103,7 @@ class Imported:
     rows: pd.DataFrame
     """The inputs of the sample, and its target if it has one."""
     units: RowUnits
+    """The groups and local times of the rows."""
     verification: Verification
 
 
@@ -334,7 +335,7 @@ def _package(
         model=model,
         sample=sample,
         rows=rows,
-        units=units,
+        units=units.to_local(request.data.timezone, sample.get_cells(request.time)),
         example={name: found.rows[name][:1].to_numpy() for name in found.rows.columns},
     )
 

@@ -36,13 +36,13 @@ ROWS = pd.DataFrame(
 WEIGHTED, SIMILAR = {"class_weight": "balanced"}, {"C": 0.05}
 
 
-def train(folder, parameters, old=None, **sections):
+def train(folder, parameters, old=None, rows=ROWS, **sections):
     sections |= {
         "estimator": {"class": "sklearn.linear_model.LogisticRegression", "parameters": parameters},
         "features": {"numeric": ["x"]},
         "split": {"method": "random", "holdout": 0.5},
     }
-    return run_stages(build_project(ROWS, "y", **{"champion": {}} | sections), ROWS, folder, old)
+    return run_stages(build_project(rows, "y", **{"champion": {}} | sections), rows, folder, old)
 
 
 @pytest.fixture(scope="module")
@@ -144,3 +144,13 @@ def test_the_comparison_shows_the_errors_that_scikit_learn_computes(objective, m
     assert format_value(measure(truth, new)) in text
     assert format_value(measure(truth, old)) in text
     assert ("outlying" in text) == bool(outlier)
+
+
+@pytest.mark.parametrize(("step", "verdict"), [("43s", "Inconclusive"), ("57s", "Safe")])
+def test_days_begin_at_midnight_in_the_sources_time_zone(tmp_path, step, verdict):
+    """Three local days, which touch four days in UTC, or four local days."""
+    rows = ROWS.assign(at=pd.date_range("2024-01-01", periods=COUNT, freq=step))
+    local = {"source": {"path": "rows.csv", "timezone": "Asia/Tokyo"}, "time": "at", "rows": rows}
+    old = train(tmp_path / "old", {}, **local)
+
+    assert read_evaluation(train(tmp_path, SIMILAR, old, **local)).champion.verdict == verdict
