@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-81d119d000fb
+  name: train-flights-late-5c77a4188655
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-81d119d000fb
+  displayName: train-flights-late-5c77a4188655
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -370,7 +370,7 @@ spec:
                             - 'NULL'
                             - 'null'
                             path: raw/planes.csv
-                        max_quarantined: 0.5
+                        max_quarantined: 0.05
                         name: flights-late
                         protected:
                         - carrier
@@ -612,7 +612,7 @@ spec:
                 parameters:
                   max_quarantined:
                     runtimeValue:
-                      constant: 0.5
+                      constant: 0.05
                   schema:
                     runtimeValue:
                       constant:
@@ -894,7 +894,7 @@ spec:
                 schemaVersion: 0.0.1
           parameters:
             max_quarantined:
-              defaultValue: 1.0
+              defaultValue: 0.05
               isOptional: true
               parameterType: NUMBER_DOUBLE
             schema:
@@ -1270,7 +1270,7 @@ spec:
             - "\nimport kfp\nfrom kfp import dsl\nfrom kfp.dsl import *\nfrom typing import *\n\ndef validate(\n\
               \    raw: Input[Dataset],\n    schema: list[Any],\n    clean: Output[Dataset],\n    quarantine:\
               \ Output[Dataset],\n    report: Output[Markdown],\n    counts: Output[Metrics],\n    max_quarantined:\
-              \ float = 1.0,\n) -> None:\n    \"\"\"Keep the rows that satisfy the contract, and quarantine\
+              \ float = 0.05,\n) -> None:\n    \"\"\"Keep the rows that satisfy the contract, and quarantine\
               \ the rest with their reasons.\"\"\"\n    from sluice_components.validate.stage import validate_plain\n\
               \n    found = validate_plain(\n        raw.path, schema, clean.path, quarantine.path, report.path,\
               \ max_quarantined\n    )\n    clean.metadata[\"digest\"] = found[\"clean_digest\"]\n   \

@@ -360,7 +360,7 @@ components:
                         - 'NULL'
                         - 'null'
                         path: raw/planes.csv
-                    max_quarantined: 0.5
+                    max_quarantined: 0.05
                     name: flights-late
                     protected:
                     - carrier
@@ -602,7 +602,7 @@ components:
             parameters:
               max_quarantined:
                 runtimeValue:
-                  constant: 0.5
+                  constant: 0.05
               schema:
                 runtimeValue:
                   constant:
@@ -884,7 +884,7 @@ components:
             schemaVersion: 0.0.1
       parameters:
         max_quarantined:
-          defaultValue: 1.0
+          defaultValue: 0.05
           isOptional: true
           parameterType: NUMBER_DOUBLE
         schema:
@@ -1279,7 +1279,7 @@ deploymentSpec:
           \ *\n\ndef validate(\n    raw: Input[Dataset],\n    schema: list[Any],\n\
           \    clean: Output[Dataset],\n    quarantine: Output[Dataset],\n    report:\
           \ Output[Markdown],\n    counts: Output[Metrics],\n    max_quarantined:\
-          \ float = 1.0,\n) -> None:\n    \"\"\"Keep the rows that satisfy the contract,\
+          \ float = 0.05,\n) -> None:\n    \"\"\"Keep the rows that satisfy the contract,\
           \ and quarantine the rest with their reasons.\"\"\"\n    from sluice_components.validate.stage\
           \ import validate_plain\n\n    found = validate_plain(\n        raw.path,\
           \ schema, clean.path, quarantine.path, report.path, max_quarantined\n  \

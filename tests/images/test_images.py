@@ -171,7 +171,7 @@ def executor_input() -> str:
         {
             "inputs": {
                 "artifacts": {"raw": {"artifacts": [raw]}},
-                "parameterValues": {"schema": schema},
+                "parameterValues": {"schema": schema, "max_quarantined": 1.0},
             },
             "outputs": {"artifacts": outputs, "outputFile": "/made/output.json"},
         }

@@ -161,7 +161,7 @@ def read_rows(project: Project, base: Path, scratch: Path) -> pd.DataFrame:
     raw, clean, quarantine, checked, *sides = (str(scratch / name) for name in names)
     arguments = build_arguments(project)
     ingest_plain(base=str(base), raw=raw, **arguments.ingest)
-    validate_plain(raw, arguments.validate["schema"], clean, quarantine, checked)
+    validate_plain(raw, clean=clean, quarantine=quarantine, page=checked, **arguments.validate)
     split_plain(clean, arguments.plan, *sides)
     return pd.concat(map(read_frame, sides), ignore_index=True).sample(frac=1, random_state=0)
 

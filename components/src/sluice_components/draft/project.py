@@ -14,7 +14,6 @@ from sluice_components.draft.columns import Role, Use, assign_roles
 from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
 from sluice_components.draft.groups import suggest_group
-from sluice_components.draft.names import split_words
 from sluice_components.draft.objective import DraftedObjective, draft_objective
 from sluice_components.draft.outcome_dates import warn_of_outcome_dates
 from sluice_components.draft.owner import find_owner
@@ -28,11 +27,11 @@ from sluice_components.draft.yaml_text import list_source_keys, quote, write_com
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
+from sluice_components.project.quality import MAX_QUARANTINED
 from sluice_components.project.source import Source
 from sluice_components.project.target import AUTO, DEFAULT_COVERAGE, StatedObjective
 from sluice_components.table.profile import ColumnProfile, TableProfile
 
-_NUMBERS: Final = frozenset({ColumnType.INTEGER, ColumnType.FLOAT})
 _FEATURES: Final = {
     Use.NUMBER: "numbers",
     Use.CATEGORY: "categories",
@@ -41,22 +40,6 @@ _FEATURES: Final = {
 }
 """Display name of each type of feature."""
 _SHOWN: Final = 5
-_SIGNED: Final = frozenset(
-    {
-        "balance",
-        "profit",
-        "change",
-        "temp",
-        "temperature",
-        "lat",
-        "latitude",
-        "lon",
-        "lng",
-        "long",
-        "longitude",
-    }
-)
-_OLDEST: Final = 150
 _MONTHS: Final = frozenset(
     {"jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"}
 )
@@ -196,7 +179,10 @@ def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
 
 
 def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> Iterator[str]:
-    lines = ["# to reject impossible values, add `maximum` or `categories` to a column", "schema:"]
+    lines = [
+        "# to reject impossible values, add `minimum`, `maximum` or `categories` to a column",
+        "schema:",
+    ]
     for role in roles:
         if role.use is Use.NONE:
             lines.append(write_comment(f"{quote(role.column.name)} is not used: {role.reason}"))
@@ -208,6 +194,12 @@ def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> I
         for name, reason in _list_incomplete(profile)
     ]
     yield "\n".join(lines)
+    rare = sum(count for value, count in goal.column.values if value in goal.rare)
+    if (share := rare / goal.column.rows) > MAX_QUARANTINED / 2:
+        yield (
+            f"# {share:.0%} of the rows are left out, because their classes are too rare\n"
+            f"max_quarantined: {min(1.0, round(share + MAX_QUARANTINED, 2)):g}"
+        )
 
 
 def _list_incomplete(profile: TableProfile) -> Iterator[tuple[str, str]]:
@@ -217,7 +209,7 @@ def _list_incomplete(profile: TableProfile) -> Iterator[tuple[str, str]]:
 
 
 def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
-    """Yield the schema keys of a column, with headroom for future data."""
+    """Yield the schema keys of a column. It gets no range, because an outlier may be the fraud."""
     column = role.column
     yield "name", column.name
     if role.use is Use.PERSONAL:
@@ -232,11 +224,6 @@ def _describe(role: Role, goal: Goal) -> Iterator[tuple[str, Any]]:
     if column.missing or role.is_added:
         yield "nullable", True
         yield "max_missing", min(1.0, round(1.5 * column.missing / column.rows + 0.05, 2))
-    if role.use is Use.NUMBER and column.type in _NUMBERS:
-        yield from _find_limits(column)
-    is_count = column.type is ColumnType.INTEGER and (column.minimum or 0) >= 0
-    if role.use is Use.TARGET and not goal.classes and is_count:
-        yield "minimum", 0
     if role.use is Use.TARGET and goal.rare:
         yield "categories", [value for value, _ in column.values if value not in goal.rare]
     if role.use is Use.CATEGORY and column.type is ColumnType.STRING and _is_settled(column):
@@ -249,16 +236,6 @@ def _is_settled(column: ColumnProfile) -> bool:
     return starts in (sorted(_MONTHS), sorted(_WEEKDAYS))
 
 
-def _find_limits(column: ColumnProfile) -> Iterator[tuple[str, float]]:
-    """Yield only limits that follow from the meaning, because an outlier may be the fraud."""
-    if column.minimum is None or column.maximum is None:  # no value is finite
-        return
-    if column.minimum >= 0 and _SIGNED.isdisjoint(split_words(column.name)):
-        yield "minimum", 0
-    if column.name.lower() == "age" and 1.25 * column.maximum <= _OLDEST:
-        yield "maximum", _OLDEST
-
-
 def _write_target(goal: Goal, purpose: DraftedObjective) -> str:
     column, missing = quote(goal.column.name), goal.column.missing
     without = f"# {missing:,} of {goal.column.rows:,} rows have no target and are not used\n"
@@ -269,9 +246,11 @@ def _write_target(goal: Goal, purpose: DraftedObjective) -> str:
         return f"{left_out}# cross-validation chooses the threshold, to {aim}\ntarget: {{{keys}}}"
     if goal.classes:
         return f"{left_out}target: {{column: {column}}}"
+    is_count = goal.column.type is ColumnType.INTEGER and (goal.column.minimum or 0) >= 0
+    keys = f"task: regression, interval: {DEFAULT_COVERAGE:g}{', floor: 0' * is_count}"
     return (
         f"{left_out}# each prediction comes with an interval that covers this share of values\n"
-        f"target: {{column: {column}, task: regression, interval: {DEFAULT_COVERAGE:g}}}"
+        f"target: {{column: {column}, {keys}}}"
     )
 
 

@@ -27,7 +27,7 @@ from sluice_components.project.field_types import (
     Section,
     is_unset,
 )
-from sluice_components.project.quality import Quality, TableRules
+from sluice_components.project.quality import MAX_QUARANTINED, Quality, TableRules
 from sluice_components.project.source import Source
 from sluice_components.project.split import GroupedSplit, Reserve, Split
 from sluice_components.project.target import (
@@ -154,7 +154,7 @@ class Project(Section):
     """Feature views: latest values and window aggregates from other tables, point in time."""
     columns: tuple[Column, ...] = Field(alias="schema", min_length=1)
     """The data contract: the columns to keep and the constraints on their values."""
-    max_quarantined: float = Field(default=0.5, ge=0, le=1)
+    max_quarantined: float = Field(default=MAX_QUARANTINED, ge=0, le=1)
     """Maximum fraction of rows that may violate the schema, 0 to 1. Above it, the run fails."""
     quality: Quality | None = None
     """Data quality rules across columns, across rows and for the whole table."""
@@ -280,7 +280,8 @@ class Project(Section):
             fixed = None if isinstance(self.target.threshold, str) else self.target.threshold
             return OutputRule(positive=self.target.positive, threshold=fixed)
         column = next(column for column in self.columns if column.name == self.target.column)
-        return OutputRule(minimum=column.minimum, maximum=column.maximum)
+        floor = column.minimum if self.target.floor is None else self.target.floor
+        return OutputRule(minimum=floor, maximum=column.maximum)
 
     @property
     def table_rules(self) -> TableRules | None:

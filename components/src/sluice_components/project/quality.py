@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Final
 
 from pydantic import (
     AfterValidator,
@@ -18,6 +18,9 @@ from sluice_components.project.field_types import (
     describe_duration,
 )
 from sluice_components.project.split import ColumnKey
+
+MAX_QUARANTINED: Final = 0.05
+"""The share of invalid rows above which training fails, unless the project states another."""
 
 
 def _require_range(value: tuple[float, ...]) -> tuple[float, ...]:

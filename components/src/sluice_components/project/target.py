@@ -75,6 +75,11 @@ class Target(Section):
     """
     interval: float | None = Field(default=None, ge=0, lt=1)
     """Coverage of prediction intervals (regression only). Defaults to 0.9, and 0 disables them."""
+    floor: float | None = None
+    """The lowest prediction (regression only). Defaults to the column's `minimum`.
+
+    Unlike that limit, it quarantines no row.
+    """
     positive: Annotated[
         str | None,
         BeforeValidator(_parse_class),

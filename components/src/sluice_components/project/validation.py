@@ -183,6 +183,12 @@ def check_target(columns: Columns, target: Target) -> Found:
     else:
         hint = "; set `above` to make a numeric target binary, or set `task: regression`"
         yield from _check_type(columns, target.column, CLASSES, path, hint)
+    ceiling = next((one.maximum for one in columns if one.name == target.column), None)
+    if target.floor is not None and not (
+        is_regression and (ceiling is None or target.floor < ceiling)
+    ):
+        message = "requires regression, and must be below the column's `maximum`"
+        yield Problem(path=("target", "floor"), code="ConflictingFields", message=message)
     if target.interval and not is_regression:
         message = (
             "prediction intervals require regression; remove `interval`, or set `task: regression`"

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from sluice_package.schema import Column, ColumnType, Schema
 
@@ -10,7 +10,7 @@ from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.parameter import unpack
 from sluice_components.plural import format_count
-from sluice_components.project.quality import TableRules
+from sluice_components.project.quality import MAX_QUARANTINED, TableRules
 from sluice_components.quarantine import format_reasons
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.table.convert import find_deciding_key
@@ -25,6 +25,7 @@ from sluice_components.validate.rows import (
 from sluice_components.validate.table_rules import TableFigure, find_repeated_keys, measure_table
 
 Plain = dict[str, Any]
+_REMEDY: Final = "correct the schema or the data, or increase `max_quarantined`"
 
 
 def validate(
@@ -72,7 +73,7 @@ def validate_plain(
     clean: str,
     quarantine: str,
     page: str,
-    max_quarantined: float = 1.0,
+    max_quarantined: float = MAX_QUARANTINED,
 ) -> dict[str, Any]:
     """Run `validate` with plain pipeline arguments, and write the report as Markdown."""
     contract, rules = parse_contract(unpack(schema))
@@ -158,4 +159,6 @@ def _find_remedy(report: ValidationReport) -> str:
             key := find_deciding_key(cell.strip("'"), ColumnType(kind))
         ):
             return key
-    return "correct the schema or the data, or increase `max_quarantined`"
+    if next(iter(report.reasons)).endswith(": below 0"):
+        return "if these values are valid, remove that column's `minimum: 0`; otherwise, " + _REMEDY
+    return _REMEDY

@@ -13,7 +13,7 @@ def validate(
     quarantine: Output[Dataset],
     report: Output[Markdown],
     counts: Output[Metrics],
-    max_quarantined: float = 1.0,
+    max_quarantined: float = 0.05,
 ) -> None:
     """Keep the rows that satisfy the contract, and quarantine the rest with their reasons."""
     from sluice_components.validate.stage import validate_plain

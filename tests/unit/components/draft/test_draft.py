@@ -119,7 +119,7 @@ def test_the_file_format_is_written_to_the_source_section(tmp_path):
 def test_the_contract_allows_large_values_new_categories_and_more_missing_values(tmp_path):
     columns = {column.name: column for column in draft(tmp_path, PATIENTS, "back")[0].columns}
 
-    assert (columns["weight, kg"].minimum, columns["weight, kg"].maximum) == (0, None)
+    assert (columns["weight, kg"].minimum, columns["weight, kg"].maximum) == (None, None)
     assert columns["ward"].categories is None
     assert columns["smokes?"].nullable
     assert 0.33 < columns["smokes?"].max_missing < 1
@@ -168,6 +168,22 @@ def test_rare_classes_are_quarantined_and_reported(tmp_path):
     assert_message(found.findings[0], 398, " 2", "(X)")
     assert project.acceptance[0].metric == "balanced_accuracy"
     assert project.acceptance[0].minimum > 1 / 3
+
+
+@pytest.mark.slow
+def test_a_draft_that_leaves_out_many_rare_classes_states_its_limit(tmp_path):
+    rows = [
+        {**row, "ward": f"X{n // 2}" if n < 40 else row["ward"]} for n, row in enumerate(PATIENTS)
+    ]
+
+    assert draft(tmp_path, rows, "ward")[0].max_quarantined == 0.15
+
+
+def test_a_count_limits_the_predictions_and_rejects_no_row(tmp_path):
+    project = draft(tmp_path, PATIENTS, "nights")[0]
+
+    assert {(column.minimum, column.maximum) for column in project.columns} == {(None, None)}
+    assert project.output_rule.minimum == 0
 
 
 def test_the_target_is_guessed_by_name_and_the_guess_is_reported(tmp_path):

@@ -337,3 +337,10 @@ def test_a_float_target_is_a_regression_unless_a_limit_defines_classes(
     project = load_project(write_project(tmp_path, changed(*changes)))
 
     assert (project.task, project.interval) == (task, interval)
+
+
+@pytest.mark.parametrize("target", ["column: months, above: 12", "column: age, task: regression"])
+def test_a_floor_needs_a_regression_and_room_below_the_maximum(tmp_path, target):
+    change = ("column: months, above: 12", f"{target}, floor: 120")
+
+    assert "target.floor: requires regression" in str(complaint(tmp_path, change))
