@@ -12,6 +12,7 @@ import warnings
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import asdict, dataclass
+from datetime import timedelta
 from multiprocessing import get_context
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -345,7 +346,12 @@ def _make_step(remake: _Remake, step: Callable[[_Remake], Iterator[str]]) -> tup
 
 
 def _build_arguments(project: Project, *, is_large: bool) -> TaskArguments:
-    """Return the arguments of the steps, with the recorded engine and no data freshness rule."""
+    """Return the steps' arguments, with the recorded engine and no freshness or leakage check."""
+    views = (
+        one.model_copy(update={"delay": one.delay or timedelta(0), "allow_gaps": True})
+        for one in project.views
+    )
+    project = project.model_copy(update={"views": tuple(views)})
     if is_large and project.engine is None:
         project = project.model_copy(update={"engine": EngineSettings()})
     if project.quality is None:

@@ -9,7 +9,7 @@ import yaml
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 from sluice_components.draft.infer import infer_project
-from sluice_components.errors import ContractError
+from sluice_components.errors import ContractError, JoinError
 from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.stage import build_table, ingest_plain
 from sluice_components.ingest.views.history import compute_features
@@ -24,6 +24,7 @@ from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_monitor.skew.offline_topic import OfflineTopic
 from sluice_package.schema import ColumnType
 from sluice_topics.changes import UNCHANGED
+from support.data.tables import contract
 from support.features import oracle
 from support.features.online import read_rows
 from support.features.oracle import HOUR, START
@@ -202,6 +203,23 @@ def test_draft_leaves_out_a_compacted_topic_that_has_lost_versions(broker, tmp_p
     found = infer_project("model", main, tmp_path, "y", others=[customers])
     assert "views:" not in found.text
     assert "left out, because compaction" in str(found.findings)
+
+
+def test_a_written_view_of_lost_versions_is_refused_unless_it_allows_gaps(broker, tmp_path, main):
+    topic = write_customers(broker, **{"cleanup.policy": "compact,delete"}).path
+    broker.delete_records(topic.rpartition("/")[2], 50)
+    view = {"name": "customers", "source": {"path": topic, "changes": "upsert"}, "latest": ["age"]}
+    view |= {"key": {"customer": "_kafka_key"}, "time": "_kafka_changed_at"}
+    columns = contract(customer="string", at="timestamp", age="integer").columns
+
+    def join(**stated):
+        views = ViewJoin(views=(View.model_validate(view | stated),), time="at")
+        return build_table(main, (), columns, base=tmp_path, views=views)
+
+    with pytest.raises(JoinError) as raised:
+        join()
+    assert raised.value.code == "ViewHistoryLost"
+    assert len(join(allow_gaps=True)) == 300
 
 
 def test_drafted_view_has_the_version_of_each_rows_time(broker, tmp_path, main):

@@ -10,8 +10,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
-from sluice_topics.metadata import CHANGED_AT, KEY, REPLACED_AT
-from sluice_topics.ranges import TopicVersion
+from sluice_topics.metadata import CHANGED_AT, KEY
 
 from sluice_components.draft.links import Table
 from sluice_components.draft.names import is_id_name
@@ -19,7 +18,7 @@ from sluice_components.draft.sample import Sample
 from sluice_components.draft.views import Proposal
 from sluice_components.ingest.topic_keys import count_keys, describe_repeats, warn_of_repeats
 from sluice_components.project.source import Source
-from sluice_components.table.topic_file import TopicFile
+from sluice_components.table.topic_file import has_lost_history
 
 _CAUSES: Final = {
     "append": "its records have Kafka Connect's schema wrapper",
@@ -91,11 +90,11 @@ def group_by_key(text: str, main: Table, base: Path | str) -> tuple[str, list[st
 def follow_source_order(proposal: Proposal, *, has_time: bool) -> Proposal:
     """Let a view see each version from its change time, or break ties as its source does."""
     settings = proposal.settings
-    if has_time and _has_lost_versions(proposal.table):
+    if has_time and has_lost_history(proposal.table.files[0]):
         warning = (
             f"{proposal.table.source.title}: left out, because compaction may have removed old "
             "versions, and their absence would reveal which keys changed later; use a topic that "
-            f"keeps them, or add a view with `time: {CHANGED_AT}` if no training row needs them"
+            "keeps them, or add a view with `allow_gaps: true` if no training row needs them"
         )
         return replace(proposal, features=(), warnings=(warning,))
     if proposal.table.source.has_updates:
@@ -105,15 +104,6 @@ def follow_source_order(proposal: Proposal, *, has_time: bool) -> Proposal:
     if "time" in settings and any(one.column for one in proposal.features):
         settings = settings | _find_sequence(proposal) | {"ties": "last"}
     return replace(proposal, settings=settings)
-
-
-def _has_lost_versions(table: Table) -> bool:
-    """Return whether a compacted topic has gaps. Those of transactions look the same."""
-    report = file.read_report() if isinstance(file := table.files[0], TopicFile) else {}
-    if REPLACED_AT not in dict(report.get("warnings", ())):
-        return False
-    version = TopicVersion.parse(report["version"])
-    return any(version.counts[one] < end for one, (_, end) in version.ranges.items())
 
 
 def _find_sequence(proposal: Proposal) -> dict[str, Any]:

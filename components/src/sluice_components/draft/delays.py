@@ -10,6 +10,7 @@ from sluice_topics.metadata import ALL_METADATA
 
 from sluice_components.draft.links import Table
 from sluice_components.draft.sample import Sample
+from sluice_components.ingest.views.leaks import PERIODS
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.clocks import read_unix_times
 from sluice_components.table.profile import ColumnProfile
@@ -18,8 +19,6 @@ from sluice_components.table.times import ZONE_PATTERN
 _HOUR, _DAY = 3600, 86_400
 _ZONE_HOURS: Final = 14
 """The largest offset of a time zone from UTC."""
-_PERIODS: Final = ((365, 366), (89, 92), (28, 31), (7, 7), (1, 1))
-"""The least and the greatest number of days in a year, a quarter, a month, a week and a day."""
 _UNITS: Final = {"d": _DAY, "h": _HOUR, "m": 60, "s": 1}
 
 
@@ -69,7 +68,7 @@ def _find_period(events: Any, rows: Any) -> int:
     gaps = np.diff(events).astype(np.int64)
     period = step = int(np.gcd.reduce(gaps))
     if step % _HOUR == 0:  # a clock change can shorten a period by an hour
-        fitting = (most * _DAY for least, most in _PERIODS if gaps.min() + _HOUR >= least * _DAY)
+        fitting = (most * _DAY for least, most in PERIODS if gaps.min() + _HOUR >= least * _DAY)
         period = next(fitting, step)
     since = rows - events[np.maximum(np.searchsorted(events, rows, "right") - 1, 0)]
     is_inside = (since > 0) & (since < min(period, gaps.min()))

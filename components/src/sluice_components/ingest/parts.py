@@ -150,9 +150,7 @@ class _PartBuilder:
         for view, spec in zip(join.views, specs, strict=True):
             report_progress(f"reading the view {view.name}")
             events.append(load_training_events(engine, view, spec, self.base, self.screen))
-            require_matches(
-                engine, view.source, spec, rows="view_rows", events=events[-1], time=join.time
-            )
+            require_matches(engine, view, spec, rows="view_rows", events=events[-1], time=join.time)
         report_progress("computing the features")
         query = prepare_history(engine, specs, "view_rows", events, join.time, ROW_ID)
         files = engine.write(query.order_by(quote_column(ROW_ID)), f"{engine.scratch()}/rows")

@@ -153,6 +153,7 @@ def _require_length(value: timedelta) -> timedelta:
 
 
 _Length = Annotated[Duration, AfterValidator(_require_length)]
+_Delay = Annotated[Duration, AfterValidator(lambda value: value and _require_length(value))]
 
 
 def _is_unset(value: object) -> bool:
@@ -237,8 +238,13 @@ class View(Section):
     """
     id: ColumnName | None = None
     """Identifies an event, so that repeated deliveries count once."""
-    delay: _Length | None = Field(default=None, exclude_if=_is_unset)
-    """Treats each event as this much later. With `1d`, a date counts from the end of its day."""
+    delay: _Delay | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Treats each event as this much later. With `1d`, a date counts from the end of its day.
+
+    Events that have only a date require it. `0s` states that they are known when their day begins.
+    """
+    allow_gaps: bool = Field(default=False, exclude_if=_is_unset)
+    """Whether to train although a compacted topic lacks records, because no row needs them."""
     subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
     """The source's column with subjects. Defaults to one named like the project's."""
     inclusive: bool = Field(default=False, exclude_if=_is_unset)

@@ -27,7 +27,7 @@ class TopicFile(TableFile):
     identity: str
     """A digest of the topic's id, the offsets, and the settings that turn records into rows."""
     report: Path
-    """A JSON file with `version` and `warnings`, which exists once the records have been read."""
+    """A JSON file with `version`, `warnings` and `has_lost_history`, written with the records."""
     open_history: Callable[[], Any] | None = None
     """Opens every version of the rows, if the topic has updates. `open` has only the last ones."""
 
@@ -56,6 +56,11 @@ def select_history(file: TableFile) -> TableFile:
     """Return the file with every version of a change topic's rows."""
     assert isinstance(file, TopicFile) and file.open_history  # noqa: PT018
     return replace(file, open=file.open_history)
+
+
+def has_lost_history(file: TableFile) -> bool:
+    """Return whether a compacted topic had gaps when it was read. Transactions also leave gaps."""
+    return isinstance(file, TopicFile) and bool(file.read_report().get("has_lost_history"))
 
 
 def format_places(topic: str, numbers: NDArray[np.int64]) -> list[str]:

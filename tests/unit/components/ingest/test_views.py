@@ -65,6 +65,46 @@ def test_each_row_gets_the_features_of_its_own_time_in_the_order_of_the_source(f
     assert spent(folder, HEADER, *payments) == [1, 0, 0, 4]
 
 
+SAME_DAY = (HEADER, "7,2024-03-01,1", "7,2024-03-02,2", "7,2024-03-02 23:00,4")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {},
+        {"source": {"path": "payments.csv", "timezone": "Asia/Kolkata"}},
+        {"known_at": "paid_at", "aggregates": [], "latest": ["amount"]},
+    ],
+    ids=["utc", "local", "latest"],
+)
+def test_a_view_on_dates_is_refused_without_a_delay(folder, changes):
+    with raises(JoinError, "ViewSeesSameDay", "'spending'", "'paid_at'", "`delay: 1d`"):
+        spent(folder, *SAME_DAY, **changes)
+
+
+@pytest.mark.parametrize(("delay", "expected"), [("1d", 1), ("0s", 3)])
+def test_a_stated_delay_decides_whether_a_row_sees_its_own_day(folder, delay, expected):
+    assert spent(folder, *SAME_DAY, delay=delay)[0] == expected
+
+
+def test_a_view_on_dates_of_months_needs_the_delay_of_a_month(folder):
+    months = (HEADER, *(f"7,2024-{month:02}-01,{month}" for month in range(1, 7)))
+
+    with raises(JoinError, "ViewSeesSameDay", "`delay: 31d`"):
+        spent(folder, *months)
+    assert spent(folder, delay="31d", aggregates=[], latest=["amount"])[0] == 1
+
+
+def test_dates_need_no_delay_for_rows_that_have_only_dates(folder):
+    csv_file(folder, "orders.csv", "customer,ordered_at", "7,2024-03-02")
+
+    assert spent(folder, *SAME_DAY) == [1]
+
+
+def test_the_date_of_an_entity_needs_no_delay(folder):
+    assert spent(folder, HEADER, "7,2024-03-02,2", aggregates=[], latest=["amount"])[0] == 2
+
+
 def test_an_integer_key_matches_however_the_number_is_written(folder):
     payments = ("7,2024-03-01,1", "7.0,2024-03-01,2", "007,2024-03-01,4")
 

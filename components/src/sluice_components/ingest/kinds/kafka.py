@@ -228,7 +228,8 @@ class _Copy:
                 if self.source.has_updates:
                     self._apply_changes(path)
                 warnings = [*(("", text) for text in self.warnings), *scan.list_warnings()]
-                self.report.write_text(json.dumps({"version": scan.version, "warnings": warnings}))
+                report = {"version": scan.version, "has_lost_history": scan.has_lost_history}
+                self.report.write_text(json.dumps(report | {"warnings": warnings}))
         except OSError as error:
             if error.errno not in NO_ROOM:
                 raise
@@ -257,6 +258,20 @@ class _Scan:
     @property
     def version(self) -> str:
         return replace(self._version, counts=self._counts, skipped=self._skipped.total()).format()
+
+    @property
+    def has_lost_history(self) -> bool:
+        """Whether records are missing, and compaction is or may be the cause."""
+        has_updates = self._source.has_updates
+        # The versions of a table depend on all earlier records, also those before the range.
+        sizes = {
+            n: end - (0 if has_updates else first)
+            for n, (first, end) in self._version.ranges.items()
+        }
+        if all(self._counts[number] >= size for number, size in sizes.items()):
+            return False
+        is_compacted = _is_compacted(self._topic)
+        return has_updates if is_compacted is None else is_compacted
 
     def iter_pieces(self) -> Generator[pa.Table, None, None]:
         has_rows = False

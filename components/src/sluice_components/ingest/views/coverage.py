@@ -12,21 +12,24 @@ from sqlglot import exp
 from sluice_components.errors import JoinError
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import name_view
-from sluice_components.project.source import Source
+from sluice_components.ingest.views.leaks import require_delay
+from sluice_components.project.views import View
 
 
 def require_matches(
-    session: SqlSession, source: Source, spec: ViewSpec, *, rows: str, events: str, time: str | None
+    session: SqlSession, view: View, spec: ViewSpec, *, rows: str, events: str, time: str | None
 ) -> None:
     """Require that some row has a key with events, at a time when they can be visible.
 
     Raises:
-        JoinError: No row does. The message compares the keys or the times of both tables.
+        JoinError: No row does, or as for `require_delay`. The message compares the keys or the
+            times of both tables.
     """
-    where = name_view(source, spec)
+    where = name_view(view.source, spec)
     with convert_feature_errors(where):
         with_key, in_time = _read_row(session, build_coverage(spec, rows, events, time))
         if in_time:
+            require_delay(session, view, spec, rows=rows, events=events, time=time)
             return
         sides = quote_table(rows), select_events(spec, events).subquery("events")
         if with_key:

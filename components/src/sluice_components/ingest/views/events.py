@@ -30,6 +30,7 @@ from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.findings import check_marked_keys, describe_ties, get_collected
+from sluice_components.ingest.views.leaks import require_history
 from sluice_components.plural import format_count
 from sluice_components.privacy.screen import ErasedRows, Screen
 from sluice_components.project.source import Source
@@ -80,13 +81,17 @@ def load_events(session: SqlSession, source: Source, spec: ViewSpec, base: Path 
 def load_training_events(
     session: SqlSession, view: View, spec: ViewSpec, base: Path | str, screen: Screen | None
 ) -> str:
-    """Store the events like `load_events`, but without those of erased subjects."""
+    """Store the events like `load_events`, but without those of erased subjects.
+
+    Raises:
+        DataError: As for `load_events` and `require_history`.
+    """
     subject = screen.find_column(view, column_names(base, view.source)) if screen else None
     if not (screen and subject):
-        return load_events(session, view.source, spec, base)
+        return _load(session, view.source, spec, base, _Converter(view.source, spec), view)
     spec = spec.model_copy(update={"types": {subject: "string", **spec.types}})
     converter = _Converter(view.source, spec, (subject, screen.erased))
-    table = _load(session, view.source, spec, base, converter)
+    table = _load(session, view.source, spec, base, converter, view)
     screen.erased_rows += converter.erased_rows
     with convert_feature_errors(name_view(view.source, spec)):
         for batch in session.read(
@@ -97,7 +102,12 @@ def load_training_events(
 
 
 def _load(
-    session: SqlSession, source: Source, spec: ViewSpec, base: Path | str, converter: "_Converter"
+    session: SqlSession,
+    source: Source,
+    spec: ViewSpec,
+    base: Path | str,
+    converter: "_Converter",
+    trained: View | None = None,
 ) -> str:
     table, where = f"events_{uuid4().hex}", name_view(source, spec)
     opened = open_source(base, source)
@@ -112,6 +122,8 @@ def _load(
         else:
             batches = converter.convert(map(converter.add_position, opened.batches(columns)))
             session.add_batches(table, pa.RecordBatchReader.from_batches(converter.schema, batches))
+        if trained:
+            require_history(trained, opened.files, where)
         converter.require_keys_and_times()
         converter.report_skipped(opened.files)
         if spec.time is None and spec.latest:

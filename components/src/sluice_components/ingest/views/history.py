@@ -74,9 +74,7 @@ def join_views(
         table = add_rows(session, specs, rows, join.time)
         for view, spec in zip(join.views, specs, strict=True):
             events.append(load_training_events(session, view, spec, base, screen))
-            require_matches(
-                session, view.source, spec, rows=table, events=events[-1], time=join.time
-            )
+            require_matches(session, view, spec, rows=table, events=events[-1], time=join.time)
         return read_features(session, specs, table, events, join.time)
 
 
