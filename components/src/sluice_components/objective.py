@@ -27,6 +27,30 @@ def choose_detected_class(rows: Mapping[str, int]) -> str:
     return next((name for name in rows if rows[name] < limit), list(rows)[-1])
 
 
+def require_evident_class(rows: Mapping[str, int], *, is_tuned: bool) -> None:
+    """Require that the class to detect is evident, in a project that does not name it.
+
+    Args:
+        rows: The row count of each class.
+        is_tuned: Whether training chooses the threshold. Otherwise, the threshold and the
+            acceptance rules apply to the second class.
+
+    Raises:
+        TargetError: Either class could be meant.
+    """
+    if len(rows) != 2:  # noqa: PLR2004 - `require_fit` reports this
+        return
+    chosen, (first, second) = choose_detected_class(rows), rows
+    is_clear = rows[chosen] < CLEAR_MINORITY * sum(rows.values()) or (first, second) == ("0", "1")
+    if not (is_clear and (is_tuned or chosen == second)):
+        raise TargetError(
+            f"the goal `detect` does not say whether to detect {first!r} ({rows[first]:,} training"
+            f" rows) or {second!r} ({rows[second]:,})",
+            hint="set `target.positive`",
+            code="AmbiguousPositiveClass",
+        )
+
+
 def apply_stated(
     inferred: Objective,
     stated: StatedObjective | None,

@@ -14,7 +14,7 @@ from sluice_components.project.split import TemporalSplit
 from sluice_components.project.target import AUTO, Task
 from sluice_components.tune.default_space import build_default_space
 from sluice_features.packaged import identify_view
-from sluice_package.objective import infer_quantile
+from sluice_package.objective import Goal, infer_quantile
 from sluice_package.portable.output_rule import OutputRule
 
 
@@ -60,6 +60,7 @@ def build_arguments(project: Project) -> TaskArguments:
             | {"target": target}
             | _ask_for_intervals(project)
             | _ask_for_threshold(project)
+            | _ask_for_detected_class(project)
             | (_name_owner(project) if project.features.select else {})
         ),
         search=pack(_ask_for_search(project)),
@@ -128,6 +129,11 @@ def _ask_for_threshold(project: Project) -> dict[str, Any]:
     stated = as_parameter(project.target) | as_parameter(project).get("objective", {})
     wanted = _select_sections(stated, "positive", "goal", "costs")
     return {"threshold": wanted | _describe_folds(project)}
+
+
+def _ask_for_detected_class(project: Project) -> dict[str, Any]:
+    detects = project.objective and project.objective.goal is Goal.DETECT
+    return {"detects": True} if detects and project.target.positive is None else {}
 
 
 def _describe_folds(project: Project) -> dict[str, Any]:

@@ -196,7 +196,8 @@ class _Remake:
     def train(self) -> Iterator[str]:
         """Fit the estimator, reusing the result of any search instead of repeating it."""
         file = self._path("model")
-        self._facts = train_plain(self._path("train"), self._arguments.train, file)
+        plan = unpack(self._arguments.train) | {"detects": False}  # an older model was not refused
+        self._facts = train_plain(self._path("train"), plan, file)
         contract, selection = self._recorded.contract, self._facts.get("selection")
         if others := tuple(list_other_features(contract, self._project.features, selection)):
             yield from others

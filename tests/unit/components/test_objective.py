@@ -1,5 +1,7 @@
 """The objective of a project, from its draft to the package and the champion comparison."""
 
+from functools import partial
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -85,6 +87,33 @@ def test_an_invalid_objective_is_explained(tmp_path, keys, message):
 
     with pytest.raises(ProjectError, match=message):
         parse_project(parse_document(text, "sluice.yaml"), tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("rare", "usual", "share", "threshold", "detected"),
+    [
+        ("defect", "fine", 0.2, 0.3, None),
+        ("defect", "fine", 0.2, None, None),
+        ("defect", "fine", 0.45, "auto", None),
+        (0, 1, 0.2, None, None),
+        ("defect", "fine", 0.2, "auto", "defect"),
+        ("worn", "fine", 0.2, 0.3, "worn"),
+        (1, 0, 0.45, None, "1"),
+    ],
+)
+def test_detect_needs_a_positive_class_unless_it_is_evident(
+    tmp_path, rare, usual, share, threshold, detected
+):
+    x = np.random.default_rng(1).random(400)
+    rows = pd.DataFrame({"x": x, "y": np.where(x < np.quantile(x, share), rare, usual)})
+    target = {"column": "y", "threshold": threshold}
+    run = partial(train, tmp_path, rows, objective={"goal": "detect"})
+
+    if detected is None:
+        with pytest.raises(TargetError, match=r"set `target\.positive`"):
+            run(target=target)
+        target["positive"] = detected = str(rare)
+    assert read_objective(run(target=target)).positive == detected
 
 
 @pytest.mark.slow

@@ -17,7 +17,13 @@ from threadpoolctl import threadpool_limits
 from sluice_components.errors import SourceError, TargetError, TrainingError
 from sluice_components.evaluation_report import pack_report
 from sluice_components.model_file import dump_model
-from sluice_components.model_inputs import read_labelled_rows, select_inputs, select_truth
+from sluice_components.model_inputs import (
+    read_labelled_rows,
+    select_inputs,
+    select_target,
+    select_truth,
+)
+from sluice_components.objective import count_classes, require_evident_class
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
@@ -112,7 +118,7 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
             prediction intervals, `interval` is the coverage. Calibration uses the latest rows by
             the `time` column, or whole groups by the `by` columns. Feature selection also keeps
             those groups together. `threshold` has the fields of a `ThresholdPlan`, if training
-            chooses the threshold.
+            chooses the threshold. `detects` is set if the class to detect is not named.
         to: The output file.
 
     Returns:
@@ -120,6 +126,9 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
     """
     plan, examples = unpack(plan), read_labelled_rows(source)
     frame, unseen = part_rows(examples.frame, plan)
+    if plan.get("detects"):
+        counts = count_classes(select_target(frame, plan["target"]))
+        require_evident_class(counts, is_tuned="threshold" in plan)
     plan, selection = drop_features(frame, plan)
     features, target = Features.model_validate(plan["features"]), plan["target"]
     fit = partial(
