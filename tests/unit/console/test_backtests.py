@@ -76,7 +76,8 @@ def test_the_step_is_done_if_the_gates_have_judged_rows(ledger, is_tested, state
 @pytest.mark.parametrize("metric", ["MeanSquaredError", "MeanAbsoluteError"])
 def test_a_regression_result_states_that_labels_are_clipped(ledger, metric):
     labels, *predictions = np.random.default_rng(0).normal(0, 300, (3, 500))
-    gate = {"metric": metric, "margin": "0.05"}
+    predictions[0][0] = 5000
+    gate = {"metric": metric, "margin": "0.05", "error": {"highest": "1000"}}
     rollout = BacktestRollout(ledger, gate, ModelObjective(goal="amount"))
     result = rollout.release(build_rows(labels, *predictions))
     assert result.message.count("clipped") == result.gates[0].message.count("clipped") == 1

@@ -117,8 +117,8 @@ def test_selective_late_labels_can_withhold_safety(late_error, rules, verdict):
     ("models", "rows", "size", "verdict"),
     [
         ([1], 8, 40, "TradeOff"),
-        ([1], 8, 9, "Safe"),
-        ([1], 2, 80, "Safe"),
+        ([1], 8, 5, "Safe"),
+        ([1], 2, 80, "Inconclusive"),
         ([0], 8, 40, "Safe"),
         ([0, 1], 8, 40, "Safe"),
     ],

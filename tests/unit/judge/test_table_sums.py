@@ -1,13 +1,13 @@
 """A table has the sums that the same rows would have in a pair log."""
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 import numpy as np
 import pytest
 from sluice_core.tally import Tally, TallyQuery
 from sluice_judge import tables
 from sluice_judge.pairs.measures import MEASURES
-from sluice_judge.pairs.rows import PairPage, PairRows, build_reference
+from sluice_judge.pairs.rows import PairPage, PairRows, build_reference, compute_scores, rank_values
 from sluice_judge.pairs.table import tally_page
 from sluice_judge.pairs.unit_keys import assign_buckets, assign_days
 
@@ -71,6 +71,8 @@ def test_a_table_has_the_sums_of_a_pair_log(requests, days, monkeypatch):
             is_numeric=query.is_numeric,
             matches_flags=query.matches_flags,
         )
+        scores = compute_scores(query, page.predictions, page.confidences)
+        page = replace(page, ranks=np.stack(list(map(rank_values, scores))))
         expected = tally_page(MEASURES[metric], PairRows(page, query, reference), 0, base)
         assert flatten(asdict(found)) == pytest.approx(flatten(asdict(expected))), metric
 

@@ -93,7 +93,7 @@ def test_the_weighted_loss_includes_outliers(options, measure):
     result = compare(rows, **AMOUNTS, **options, weight="store")
     expected = measure(rows.amount, rows.a_new, sample_weight=rows.store)
     assert result.metrics["weighted_loss"]["candidate"] == pytest.approx(expected)
-    assert "limits outlying errors" in repr(result)
+    assert result.gates[0].figures[0].candidate == pytest.approx(expected)
 
 
 def test_daily_losses_are_the_differences_of_accuracy():
@@ -264,7 +264,7 @@ def test_zeros_caps_outliers_and_prices_are_no_placeholders(options):
         ({"time": ROWS.day.dt.day}, "read as days"),
         ({"time": ROWS.index // 8}, "read as days"),
         ({"stable": with_cell("old", None)}, "1 row without both predictions"),
-        (AMOUNTS | {"candidate": with_cell("a_new", 900)}, "limits outlying errors"),
+        (AMOUNTS | {"stable": with_cell("a_old", 900)}, "limits outlying errors"),
         (AMOUNTS | {"candidate": ROWS.a_new.where(ROWS.index % 4 > 0, ROWS.amount)}, "memorized"),
         ({"candidate": ROWS.old}, "identical predictions"),
         ({"candidate": ROWS.y}, "equal the labels"),

@@ -19,12 +19,12 @@ from sluice_judge.backtest import (
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import can_tally
 from sluice_judge.outcome import GateOutcome, combine_outcomes, get_proven_concern
-from sluice_judge.pair_evidence import Concern
+from sluice_judge.pair_evidence import Concern, PairEvidence
 from sluice_judge.pairs.table import CLASSES
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.segments import list_columns
 
-from sluice_operator.rollout.concerns import needs_proof
+from sluice_operator.rollout.concerns import accept_limits, needs_proof
 from sluice_operator.rollout.gates import WAIVED, find_enforced_gates, get_gate_state
 from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.queries import build_tally_query
@@ -146,7 +146,8 @@ def _judge(
         return replace(found, obstacle=_join(backtest.against_safe) or _OUTDATED)
     has_anchor = is_required and status.anchor is not None and not status.has_accepted(gate.name)
     earlier = 0.0 if has_anchor else get_earlier_loss(status, gate.name, state)
-    evidence = update_pairs(test, found.evidence, sums.stable, earlier, rules)
+    start = accept_limits(status, gate.name, found.evidence, rules)
+    evidence = update_pairs(test, start, sums.stable, earlier, rules)
     assert evidence.paired
     found = replace(
         found,
@@ -188,7 +189,9 @@ def _compare_with_anchor(found: GateBacktest, tally: Tally | None, rules: int) -
         why = f"the anchor {facts.anchor} is unusable: {facts.anchor_problem}"
         return _withhold(found, why, Concern.NO_ANCHOR) if is_safe else found
     test = replace(found.test, tolerance=found.test.margin)
-    evidence = update_pairs(test, Evidence(), tally, 0.0, rules)
+    assert found.evidence.paired
+    start = Evidence(paired=PairEvidence(accepts_limits=found.evidence.paired.accepts_limits))
+    evidence = update_pairs(test, start, tally, 0.0, rules)
     assert evidence.paired
     loss, is_best = evidence.paired.loss, proves_change(test, evidence, is_gain=True)
     found = replace(found, total_loss=loss, is_best=is_best)

@@ -2,17 +2,23 @@
 
 from dataclasses import dataclass, replace
 
+from sluice_core.api.metric import Metric
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.backtest import Backtest
 from sluice_core.message import Message
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 from sluice_judge.label import describe_mismatch
 from sluice_judge.outcome import TRADE_OFF, combine_outcomes
 from sluice_judge.pair_evidence import FINDINGS, Concern, LabelProblem
 from sluice_judge.pairs.assessment import assess, describe_coverage
-from sluice_judge.pairs.findings import describe_label_problem, list_pair_figures
-from sluice_judge.pairs.losses import AbsoluteError, SquaredError
+from sluice_judge.pairs.findings import (
+    CLIPPED,
+    describe_label_problem,
+    is_clipped,
+    list_pair_figures,
+)
 from sluice_judge.pairs.measure import Figure
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.segment_findings import describe_gaps, find_harmed_segment
@@ -94,9 +100,9 @@ def describe_gate(found: GateBacktest, figures: str = "") -> str:
     if evidence.paired is None:
         return "not judged"
     figures = figures or summarize(test, evidence)
-    is_clipped = evidence.samples and isinstance(MEASURES[test.kind], AbsoluteError | SquaredError)
-    if is_clipped and "clipped" not in figures:  # the unclipped error can be far larger
-        figures += ", with outlying labels clipped"
+    is_earlier = evidence.paired.rules < PROOF_RULES and test.kind == Metric.MEAN_ABSOLUTE_ERROR
+    if evidence.samples and (is_earlier or is_clipped(test, evidence)) and CLIPPED not in figures:
+        figures += CLIPPED
     if evidence.verdict is Verdict.HARM:
         segment = find_harmed_segment(test, evidence)
         return f"{figures}; most clearly worse for {segment.name}" if segment else figures

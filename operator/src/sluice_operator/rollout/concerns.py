@@ -6,10 +6,12 @@ from dataclasses import replace
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, OnInconclusive, Spec
 from sluice_core.message import Message
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Verdict
+from sluice_judge.evidence import Evidence
 from sluice_judge.gates import can_tally
 from sluice_judge.hypothesis import ACCURACY
-from sluice_judge.pair_evidence import FINDINGS, Concern
+from sluice_judge.pair_evidence import FINDINGS, LIMIT_CONCERNS, Concern, PairEvidence
 from sluice_judge.pairs.assessment import assess, describe_recent_loss
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.review_update import ENOUGH_ROWS
@@ -211,6 +213,13 @@ def accept_concerns(status: Status, concerns: Concerns) -> Status:
     return confirm_reading(replace(status, accepted=(*status.accepted, *names)))
 
 
+def accept_limits(status: Status, gate: str, evidence: Evidence, rules: int) -> Evidence:
+    """Return a gate's evidence, which is judged on limited errors if a user has accepted that."""
+    if rules < PROOF_RULES or not status.has_accepted(gate, *LIMIT_CONCERNS):
+        return evidence
+    return replace(evidence, paired=replace(evidence.paired or PairEvidence(), accepts_limits=True))
+
+
 def format_concerns(states: Mapping[str, GateState], concerns: Concerns) -> Message:
     """Describe each concern with the figures of both models."""
     text = "; ".join(
@@ -248,5 +257,5 @@ def _format_mature_figures(state: GateState, concern: Concern) -> str:
     if paired and concern is Concern.OUTLIERS:
         stable, candidate = paired.tally.outliers
         counts = f"{candidate:,} of the candidate and {stable:,} of {state.test.baseline}"
-        return f"{counts}; with those limited, {figures}"
+        return f"{counts}; {'with those limited, ' * (paired.rules < PROOF_RULES)}{figures}"
     return figures

@@ -164,6 +164,15 @@ class Tally:
     excess: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0.0,) * 4
     """What the limit on a row's error has taken from the losses of stable and of the candidate,
     followed by the number of rows in which it has taken more from each than from the other."""
+    plain: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
+    """What the moments of the losses lack because errors are limited. See `judge.pairs.plain`."""
+    plain_groups: Annotated[
+        Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)
+    ] = field(default_factory=dict)
+    """What both sums of losses lack, by column and segment, in one cohort."""
+    repeats: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    """How many labelled pairs of a shadow are worth one, because they are copies. A window without
+    this number keeps the earlier one."""
     weighted: Annotated[tuple[int, int], Field(exclude_if=lambda one: not any(one))] = (0, 0)
     """For a weighted metric in a shadow: how many pairs have a valid weight, and how many none."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False

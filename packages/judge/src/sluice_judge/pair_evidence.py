@@ -39,6 +39,14 @@ class Concern(StrEnum):
     """A server's recorded predictions never vary, so Safe is withheld."""
     STABLE_AT_CHANCE = "StableAtChance"
     """A server's recorded predictions are no better than chance, so Safe is withheld."""
+    UNRELATED_LABELS = "UnrelatedLabels"
+    OTHER_UNIT = "OtherUnit"
+    PLACEHOLDER_LABEL = "PlaceholderLabel"
+    UNLABELLED_DAYS = "UnlabelledDays"
+    COMMON_CLASS = "CommonClass"
+    """These five withhold Safe. See `validity.flaws`."""
+    REPEATED_ROWS = "RepeatedRows"
+    """A gate on split traffic is Safe only if copies of a row count as new evidence."""
     SHARED_FAILURES = "SharedFailures"
     """Both servers exceed a limit on errors alike, so Harm is withheld."""
     WITHDRAWN = "Withdrawn"
@@ -47,9 +55,18 @@ class Concern(StrEnum):
     """The results point to harm or a trade-off, but do not prove it yet."""
 
 
-READING_CONCERNS = (Concern.CONSTANT_STABLE, Concern.STABLE_AT_CHANCE)
+READING_CONCERNS = (
+    Concern.CONSTANT_STABLE,
+    Concern.STABLE_AT_CHANCE,
+    Concern.UNRELATED_LABELS,
+    Concern.OTHER_UNIT,
+    Concern.PLACEHOLDER_LABEL,
+)
 """Accepting one of these confirms the setup. It concedes nothing about the candidate."""
+LIMIT_CONCERNS = (Concern.OUTLIERS, Concern.LARGE_ERRORS)
+"""Accepting one of these ends the veto of the textbook metric."""
 _ASK = "accept this only if the response fields and the labels are right"
+_CORRECT = "correct the labels, or accept this if they are right"
 FINDINGS = {
     Concern.HARM: "proved that the candidate is worse by its metric",
     Concern.FLAGS_MOVED: "found a trade-off between recall and precision",
@@ -63,6 +80,27 @@ FINDINGS = {
     Concern.UNTRUSTED: "has a finding from an untrusted backtest",
     Concern.CONSTANT_STABLE: f"gives no verdict, because stable always predicts the same; {_ASK}",
     Concern.STABLE_AT_CHANCE: f"gives no verdict, because stable is no better than chance; {_ASK}",
+    Concern.UNRELATED_LABELS: (
+        "gives no verdict, because neither model is better than chance, so the labels may have"
+        f" other class codes or belong to other rows; {_CORRECT}"
+    ),
+    Concern.OTHER_UNIT: (
+        f"gives no verdict, because labels seem to have another unit than both models; {_CORRECT}"
+    ),
+    Concern.PLACEHOLDER_LABEL: (
+        f"gives no verdict, because a label such as -999 seems to mean unknown; {_CORRECT}"
+    ),
+    Concern.UNLABELLED_DAYS: (
+        "gives no verdict, because the models differ much more on days without any label; submit"
+        " or wait for the labels of those days"
+    ),
+    Concern.COMMON_CLASS: (
+        "gives no verdict, because the positive class is the more common one, and the candidate is"
+        " not proven safe for the other; make the rare class positive, or wait for more labels"
+    ),
+    Concern.REPEATED_ROWS: (
+        "gives no verdict, because most labelled rows are copies of others; send more distinct rows"
+    ),
     Concern.SHARED_FAILURES: "found that stable fails as often as the candidate, above the limit",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
     Concern.SUSPECTED: "suspects harm or a trade-off, and needs more data",
@@ -150,4 +188,6 @@ class PairEvidence:
     is_tentative: Annotated[bool, Field(exclude_if=operator.not_)] = False
     day_effect: Annotated[float, Field(exclude_if=lambda one: one == 1)] = 1.0
     """See `pairs.units.Units` for all three."""
+    accepts_limits: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether a user has accepted that the gate judges only the limited errors."""
     recent_loss: Annotated[RecentLoss | None, Field(exclude_if=operator.not_)] = None

@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
+from sluice_core.api.metric import Metric
 from sluice_core.tally import Extent, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
@@ -21,6 +22,7 @@ from sluice_judge.pairs.rows import (
     compute_scores,
     find_top_cuts,
     is_present,
+    rank_values,
 )
 from sluice_judge.pairs.table_sums import Cells, SortedPage, TableSums
 from sluice_judge.pairs.unit_keys import MAX_BLOCKS, MAX_BUCKETS, assign_buckets, assign_days
@@ -140,8 +142,13 @@ class PairTable:
             reference=reference,
             columns=columns,
             weights=self._scale_weights(metric, query),
+            ranks=self._rank(query) if metric == Metric.RANKING else None,
             cells=self._layout.cells,
         )
+
+    def _rank(self, query: TallyQuery) -> FloatArray:
+        scores = compute_scores(query, self.predictions, self.confidences)
+        return np.stack(list(map(rank_values, scores)))
 
     def _scale_weights(self, metric: str, query: TallyQuery) -> FloatArray | None:
         if not query.weight:

@@ -143,7 +143,7 @@ def test_the_comparison_shows_the_errors_that_scikit_learn_computes(objective, m
 
     assert format_value(measure(truth, new)) in text
     assert format_value(measure(truth, old)) in text
-    assert ("outlying" in text) == bool(outlier)
+    assert ("outlying" in text) == (bool(outlier) and objective.get("loss") != "squared")
 
 
 @pytest.mark.parametrize(("step", "verdict"), [("43s", "Inconclusive"), ("57s", "Safe")])

@@ -57,7 +57,7 @@ def test_the_estimate_agrees_with_scikit_learn(gate):
         "Detection": (metrics.recall_score, flags),
         "Cost": (lambda *both: metrics.confusion_matrix(*both).ravel() @ (0, 1, 4, 0), flags),
         "BrierScore": (metrics.brier_score_loss, scores),
-        "LogLoss": (metrics.log_loss, scores.clip(0.001, 0.999)),
+        "LogLoss": (metrics.log_loss, scores),
         "Ranking": (metrics.roc_auc_score, scores),
     }[gate["metric"]]
     old, new = (score(truth, one) for one in values)

@@ -1,13 +1,13 @@
 """What a gate's pairs have proven, what they cover, and what a verdict still needs."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from math import ceil, inf, log, sqrt
 from statistics import NormalDist
 
 import numpy as np
 from sluice_core.api.metric import Metric
-from sluice_core.rules_version import SEASON_RULES
+from sluice_core.rules_version import PROOF_RULES, SEASON_RULES
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
@@ -15,6 +15,7 @@ from sluice_judge.error_gain import Gain
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.label import is_mismatch
+from sluice_judge.late_harm import SUSPICIOUS_E
 from sluice_judge.pair_evidence import Concern, RecentLoss
 from sluice_judge.pairs import table
 from sluice_judge.pairs.periods import Periods, format_days, format_span
@@ -24,12 +25,12 @@ from sluice_judge.pairs.unit_choice import FEWEST_DAYS, STRAY_SHARE
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
 from sluice_judge.pairs.unit_limits import find_min_samples
 from sluice_judge.pairs.units import Unit
-from sluice_judge.segments import find_suspected_segment, get_overall_test
+from sluice_judge.segments import blocks_safety, find_suspected_segment, get_overall_test
 
 _POWER = 0.84
 """The normal score of an 80% chance."""
 _LEAST_GROWTH, _MOST_GROWTH = 0.25, 100.0
-_NOTABLE_EFFECT = 2.0
+_NOTABLE_EFFECT, _SLIGHT_EFFECT = 2.0, 1.25
 _MONTHS, _YEAR = 12, 330
 _OTHER_SEASONS = ", and other seasons may differ"
 _IGNORE_TIME = " (minDays: 0 on the gate ignores time)"
@@ -167,29 +168,89 @@ def _add_need(
     test: GateHypotheses, evidence: Evidence, usable: UsableTally, found: Assessment
 ) -> Assessment:
     sample, extent = usable.sample, usable.tally.extent
-    units = sample.units
+    units, names_all = sample.units, bool(evidence.paired and evidence.paired.rules >= PROOF_RULES)
     if not (lacking := units.lacking) and units.is_tentative and (found.low or 0) > test.tolerance:
         lacking = {Unit.DAY: FEWEST_DAYS - units.days}
     if lacking:
         need = _describe_lack(test, evidence, usable, lacking)
+        minimum = _describe_minimum(test, evidence, usable) * names_all
+        needs = (need, minimum, *_list_obstacles(test, usable))
         days, groups = (lacking.get(one, 0) for one in Unit)
-        return replace(found, more_days=days, more_groups=groups, need=need)
+        return replace(found, more_days=days, more_groups=groups, need=_join(*needs))
     if found.loss is None and not usable.measure.by_class:
         name = usable.measure.list_figures(test, sample)[0].name
         need = f"stable's {name} is 0, so check its predictions or use another objective"
         return replace(found, need=need)
     growth = _estimate_growth(test, evidence, usable)
-    found = replace(found, more_labels=_round_up(growth * sample.rows))
-    more = format_count(found.more_labels, "more label")
-    unit = max(units.losses, key=lambda one: units.losses[one].effect, default=None)
-    if unit and (extent or unit is Unit.DAY) and units.losses[unit].effect >= _NOTABLE_EFFECT:
-        count = _round_up(growth * (extent.groups if extent and unit is Unit.GROUP else units.days))
-        more, is_day = format_count(count, f"more {unit}"), unit is Unit.DAY
-        found = replace(found, more_days=count * is_day, more_groups=count * (not is_day))
-    elif usable.measure.only_positives:
+    counts = {
+        unit: _round_up(growth * (extent.groups if extent and unit is Unit.GROUP else units.days))
+        for unit in _list_limiting_units(usable)[: None if names_all else 1]
+    }
+    days, groups = (counts.get(one, 0) for one in Unit)
+    labels = _round_up(growth * sample.rows)
+    more = " and ".join(format_count(count, f"more {unit}") for unit, count in counts.items())
+    if not more and usable.measure.only_positives:
         more = format_count(_round_up(growth * evidence.samples), "more positive")
+    more = more or format_count(labels, "more label")
     need = f"a verdict needs {'about' if growth < _MOST_GROWTH else 'over'} {more}"
-    return replace(found, need="; ".join(filter(None, (_describe_bounds(test, found), need))))
+    bounds, conditions = _describe_bounds(test, found), [*_list_obstacles(test, usable)]
+    if found.high is not None and found.high < test.margin:
+        bounds += ", but Safe has further conditions" * (not names_all)
+        conditions += _list_conditions(test, evidence, usable) if names_all else ()
+    need = _join(bounds, *conditions, need)
+    return replace(found, more_labels=labels, more_days=days, more_groups=groups, need=need)
+
+
+def _list_limiting_units(usable: UsableTally) -> list[Unit]:
+    """Return the units that must all grow, because more rows in the same ones would not help."""
+    spreads = usable.sample.units.losses
+    countable = [one for one in spreads if usable.tally.extent or one is Unit.DAY]
+    if all(spreads[one].effect < _NOTABLE_EFFECT for one in countable):
+        return []
+    limiting = (one for one in countable if spreads[one].effect >= _SLIGHT_EFFECT)
+    return sorted(limiting, key=lambda one: -spreads[one].effect)
+
+
+def _list_obstacles(test: GateHypotheses, usable: UsableTally) -> Iterator[str]:
+    """Yield what withholds Safe, although the gate's main test may pass."""
+    measure, sample = usable.measure, usable.sample
+    plain = measure.estimate_loss(test, sample.plain)
+    if measure.estimate_loss(test, sample) <= test.margin < plain:
+        yield (
+            f"with its largest errors, the candidate loses {format_loss(test, plain)} on these"
+            " rows, which exceeds the margin, so check those rows"
+        )
+    if segment := usable.find_limited_segment(test):
+        yield (
+            f"with its largest errors, the candidate exceeds the margin for {segment}, so check"
+            " those rows"
+        )
+
+
+def _list_conditions(
+    test: GateHypotheses, evidence: Evidence, usable: UsableTally
+) -> Iterator[str]:
+    """Yield what Safe needs besides a loss that is proven to be within the margin."""
+    yield _describe_minimum(test, evidence, usable)
+    if lost := usable.sample.earlier_loss:
+        yield f"Safe also needs room for the loss of {format_loss(test, lost)} in earlier releases"
+    if any(map(blocks_safety, evidence.segments)):
+        yield "Safe also needs a proof for each segment"
+    if evidence.paired and evidence.paired.safe_after is not None:
+        yield "Safe counts only the rows that arrived after one user stopped dominating"
+    if evidence.e_harm > SUSPICIOUS_E and not evidence.looks_once:
+        yield "Safe also needs the signs of harm in recent labels to fade"
+    yield from usable.measure.list_conditions(test, usable.sample.effective)
+
+
+def _describe_minimum(test: GateHypotheses, evidence: Evidence, usable: UsableTally) -> str:
+    least = find_min_samples(test, usable, evidence.e_safe)
+    counted = format_count(least, "positive" if usable.measure.only_positives else "label")
+    return f"Safe also needs at least {counted}" * (evidence.safe_samples < least)
+
+
+def _join(*parts: str) -> str:
+    return "; ".join(filter(None, parts))
 
 
 def _describe_lack(
@@ -213,7 +274,6 @@ def _describe_bounds(test: GateHypotheses, found: Assessment) -> str:
     if found.high is None:
         return ""
     high, margin = format_loss(test, found.high), format_loss(test, test.margin)
-    margin += ", but Safe has further conditions" * (found.high < test.margin)
     if found.low is None:
         return f"the loss is proven to be below {high}, and the margin is {margin}"
     low = format_loss(test, found.low)
@@ -238,7 +298,7 @@ def _estimate_growth(test: GateHypotheses, evidence: Evidence, usable: UsableTal
     factor = min(
         max(find_factor(within, test.alpha_safe), least), find_factor(beyond, test.alpha_harm)
     )
-    if factor <= 1:  # a segment, a class or the flagged rows lack their proof
+    if factor <= 1:  # one of the further conditions lacks its proof
         return 1.0
     return factor - 1 if factor == least else min(max(factor - 1, _LEAST_GROWTH), _MOST_GROWTH)
 

@@ -2,8 +2,10 @@
 
 from datetime import timedelta
 
+from sluice_core.api.metric import Metric
 from sluice_core.api.scalars import format_with_days
 from sluice_core.message import Message
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
@@ -18,6 +20,7 @@ from sluice_judge.pairs.review_findings import list_review_figures
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.unpaired import UNPAIRED_TEXTS
 
+CLIPPED = ", with outlying labels clipped"
 _DECLARE = (
     "if some outcomes arrive later, set labels.maturity on the gate; if one is never reported, also"
     " set labels.default"
@@ -65,13 +68,24 @@ def list_pair_figures(test: GateHypotheses, evidence: Evidence) -> list[Figure]:
     return measure.list_figures(test, sample) if count else []
 
 
+def is_clipped(test: GateHypotheses, evidence: Evidence) -> bool:
+    """Return whether a gate's figures are not those of the textbook metric."""
+    if evidence.paired and evidence.paired.rules < PROOF_RULES:
+        return test.kind == Metric.MEAN_SQUARED_ERROR and evidence.samples > 0
+    usable = _read(test, evidence)
+    is_limited = usable.tally.plain or any(usable.tally.excess)
+    return bool(is_limited) and usable.measure.choose_shown(test, usable.sample) is usable.sample
+
+
 def summarize_pairs(test: GateHypotheses, evidence: Evidence) -> Message:
     """Give both models' figures."""
     usable = _read(test, evidence)
     measure, sample = usable.measure, usable.sample
     if sample.losses[0]:
         text = measure.describe(test, sample)
-        if evidence.paired and evidence.paired.concern is Concern.LARGE_ERRORS:
+        text += CLIPPED * is_clipped(test, evidence)
+        is_large = evidence.paired and evidence.paired.concern is Concern.LARGE_ERRORS
+        if is_large and sample.corrections is None:
             loss = usable.estimate_whole_loss(test, excess=True)
             text += f"; without a limit on the largest errors, the change is {loss:+.1%}"
     else:

@@ -19,6 +19,8 @@ from sluice_judge.pairs.wealth import bet_on_errors
 SMALLEST_PROBABILITY = 0.001
 _WIDEST = 3.0
 """No error counts as more than this multiple of the cap."""
+_PLAIN_CAP, _PLAIN_PROBABILITY = 1e4, 1e-15
+"""Plain losses stay finite. The cap, in outlier limits, lets a correction undo a wild label."""
 
 
 def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> FloatArray:
@@ -31,6 +33,11 @@ def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> 
     near = _move_labels(rows, labels, cap)
     errors: FloatArray = np.fmin(np.abs(rows.page.predictions - near), _WIDEST * cap)
     return errors
+
+
+def compute_plain_errors(rows: PairRows, labels: Values) -> FloatArray:
+    """Return the absolute errors of the textbook metrics."""
+    return compute_errors(rows, labels, _PLAIN_CAP * rows.outlier_limit)
 
 
 def _move_labels(rows: PairRows, labels: Values, cap: float) -> FloatArray:
@@ -135,9 +142,17 @@ class LogLoss(ScoreLoss):
 
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
-        given = np.where(rows.mark(labels), rows.probabilities, 1.0 - rows.probabilities)
-        losses: FloatArray = -np.log(given.clip(SMALLEST_PROBABILITY, 1 - SMALLEST_PROBABILITY))
-        return losses
+        return _compute_log_losses(rows, labels, SMALLEST_PROBABILITY)
+
+    @override
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return _compute_log_losses(rows, labels, _PLAIN_PROBABILITY)
+
+
+def _compute_log_losses(rows: PairRows, labels: Values, least: float) -> FloatArray:
+    given = np.where(rows.mark(labels), rows.probabilities, 1.0 - rows.probabilities)
+    losses: FloatArray = -np.log(given.clip(least, 1 - least))
+    return losses
 
 
 class AbsoluteError(ScoreLoss):
@@ -156,6 +171,10 @@ class AbsoluteError(ScoreLoss):
         errors: FloatArray = np.fmin(np.abs(rows.page.predictions - labels), rows.query.error_cap)
         return errors
 
+    @override
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return compute_plain_errors(rows, labels)
+
 
 class SquaredError(ScoreLoss):
     """The squared error, with outlying labels clipped."""
@@ -165,6 +184,10 @@ class SquaredError(ScoreLoss):
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
         return np.square(compute_errors(rows, labels, rows.query.error_cap))
+
+    @override
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return np.square(compute_plain_errors(rows, labels))
 
     @override
     def sum_excess(self, rows: PairRows, labels: Values, is_counted: BoolArray) -> FloatArray:
@@ -179,16 +202,12 @@ class SquaredError(ScoreLoss):
         sums: FloatArray = np.sum((stable, candidate, stable > candidate, candidate > stable), 1)
         return sums
 
-    @override
-    def describe(self, test: GateHypotheses, sample: Sample) -> str:
-        return f"{super().describe(test, sample)}, with outlying labels clipped"
-
 
 class Ranking(Measure):
     """A positive row loses the share of all rows that outrank it.
 
-    The mean of that share is `1/2 - (AUC - 1/2) (1 - prevalence)`. Ranks come from the reference,
-    and their mean over all pairs takes the place of 1/2, which cancels most of its sampling error.
+    The mean of that share is `1/2 - (AUC - 1/2) (1 - prevalence)`. A shadow takes its ranks from
+    the reference, and their mean takes the place of 1/2, which cancels most of its sampling error.
     """
 
     highest = 1.0
@@ -196,7 +215,8 @@ class Ranking(Measure):
 
     @override
     def compute_values(self, rows: PairRows) -> FloatArray:
-        return 1.0 - np.stack([rows.rank(model) for model, _ in enumerate(rows.probabilities)])
+        models, ranks = range(len(rows.probabilities)), rows.page.ranks
+        return 1.0 - (np.stack(list(map(rows.rank, models))) if ranks is None else ranks)
 
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:

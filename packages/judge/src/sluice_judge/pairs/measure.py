@@ -1,7 +1,7 @@
 """The base class of metrics on pairs, which compares the mean of a loss per row."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import starmap
@@ -25,7 +25,7 @@ from sluice_judge.one_look import SUSPICIOUS_P, log_inverse_p, score_mean, score
 from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.rows import PairRows, Values
 from sluice_judge.pairs.units import Unit, Units
-from sluice_judge.pairs.wealth import Bet, bet_on_bounded, bet_on_unbounded
+from sluice_judge.pairs.wealth import Bet, bet_on_bounded, bet_on_mean, bet_on_unbounded
 from sluice_judge.search import find_limit
 
 _STARTS = 320
@@ -52,6 +52,23 @@ class Sample:
     values_effect: float = 1.0
     """How many rows are worth one independent row, for the losses and for the values."""
     units: Units = field(default_factory=Units)
+    corrections: FloatArray | None = None
+    """What `losses` lacks, if any loss is limited. See `plain`."""
+
+    @property
+    def plain(self) -> "Sample":
+        """The sample of the textbook metric, whose days and groups are not measured."""
+        return self if self.corrections is None else self._correct(self.corrections[:6])
+
+    @property
+    def cautious(self) -> "Sample":
+        """Like `plain`, but errors that only stable makes stay limited, with less variance."""
+        assert self.corrections is not None
+        return self._correct(self.corrections[:6] - self.corrections[6:])
+
+    def _correct(self, by: FloatArray) -> "Sample":
+        units = Units(looks_once=self.units.looks_once)
+        return replace(self, cohorts=(self.losses + by)[None], units=units, corrections=None)
 
     @property
     def bets_on_rows(self) -> bool:
@@ -91,6 +108,7 @@ class Sample:
             values=self.values / self.values_effect,
             rows=self.rows / self.design_effect,
             classes={name: one / self.design_effect for name, one in self.classes.items()},
+            corrections=None if self.corrections is None else self.corrections / self.design_effect,
             design_effect=1.0,
             values_effect=1.0,
             units=self.units.divide(self.design_effect, self.values_effect),
@@ -147,6 +165,10 @@ class Measure(ABC):
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray | BoolArray:
         """Return both models' losses, with the shape (2, rows). Unlabelled rows are ignored."""
 
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray | None:
+        """Return the losses of the textbook metric, if `compute_losses` limits them."""
+        return None
+
     def compute_values(self, rows: PairRows) -> FloatArray | BoolArray | None:
         """Return a value of both models for each row that needs no label, if the test uses one."""
         return None
@@ -194,6 +216,10 @@ class Measure(ABC):
         )
         return at_zero / (at_zero - at_one) if at_zero != at_one else 0.0
 
+    def choose_shown(self, test: GateHypotheses, sample: Sample) -> Sample:
+        """Return the sample or its plain form, whichever is less favourable to the candidate."""
+        return max((sample, sample.plain), key=partial(self.estimate_loss, test))
+
     def prove(self, test: GateHypotheses, sample: Sample) -> Proof:
         """Test both hypotheses. Earlier losses count towards the margin."""
         left, loss = test.margin - sample.earlier_loss, self.estimate_loss(test, sample)
@@ -205,11 +231,22 @@ class Measure(ABC):
         is_suspected = log_harm > log(SUSPICIOUS_E)
         if sample.units.looks_once:
             is_suspected = log_harm > -log(SUSPICIOUS_P) or loss > test.margin
+        is_suspected |= loss <= test.margin < self.estimate_loss(test, sample.plain)
         return Proof(log_harm, log_safe, Concern.SUSPECTED if is_suspected else None)
 
     def log_within(self, test: GateHypotheses, sample: Sample, limit: float) -> float:
-        """Return the log e-value against "the candidate loses at least the limit"."""
-        return self.weigh(test, sample, self.build_gain(test, sample, limit))
+        """Return the log e-value against "the candidate loses at least the limit".
+
+        The textbook metric needs the same proof, but only its loss can withdraw an earlier one.
+        """
+        gain = self.build_gain(test, sample, limit)
+        limited = self.weigh(test, sample, gain)
+        if sample.corrections is None:
+            return limited
+        if gain.sums(sample.plain.losses)[0] < 0:
+            return min(limited, -log(2))
+        logs = (one.weigh(gain, bet_on_mean, score_mean) for one in (sample.plain, sample.cautious))
+        return min(limited, max(*logs, 0.0))
 
     def log_harm(self, test: GateHypotheses, sample: Sample, limit: float) -> float:
         """Return the log e-value against "the candidate loses at most the limit".
@@ -245,9 +282,11 @@ class Measure(ABC):
 
     def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
         """Return the estimate and its bounds, for display."""
-        if sample.units.lacking or sample.units.losses or sample.units.looks_once:
+        units = sample.units
+        if units.lacking or units.losses or units.looks_once or sample.corrections is not None:
             low, high = self.find_bounds(test, sample)
-            found = Effect(est=self.estimate_loss(test, sample), lo=low, hi=high)
+            loss = self.estimate_loss(test, self.choose_shown(test, sample))
+            found = Effect(est=loss, lo=low, hi=high)
             return found if sample.losses[1] or test.in_target_unit else Effect()
         moments = sample.losses
         sums = Evidence(worth=split_moments(moments), products=float(moments[5]))
@@ -256,18 +295,22 @@ class Measure(ABC):
 
     def list_figures(self, test: GateHypotheses, sample: Sample) -> list[Figure]:
         """Return what the models are compared on. A sample has labels if the measure needs them."""
-        stable, candidate = sample.losses[1:3] / sample.losses[0]
+        stable, candidate = self.choose_shown(test, sample).losses[1:3] / sample.losses[0]
         return [Figure(describe_metric(test.kind), stable, candidate, -1)]
 
     def describe(self, test: GateHypotheses, sample: Sample) -> str:
         """Give both models' figures for a sample with labels."""
-        count, stable, candidate = sample.losses[:3]
+        count, stable, candidate = self.choose_shown(test, sample).losses[:3]
         digits = "{:+.4g}" if test.in_target_unit else "{:+.2%}"
         change = format_effect(self.find_effect(test, sample), digits.format)
         return (
             f"{describe_metric(test.kind)}: candidate {candidate / count:.4g} vs {test.baseline}"
             f" {stable / count:.4g} on {format_count(round(count), 'label')}, change {change}"
         )
+
+    def list_conditions(self, test: GateHypotheses, sample: Sample) -> Iterator[str]:
+        """Yield what `prove` still requires for Safe, apart from `log_within`."""
+        yield from ()
 
     def describe_values(self, test: GateHypotheses, sample: Sample) -> str:
         """Give the figures that need no labels, if there are any."""

@@ -1,5 +1,6 @@
 """Metrics on the share of a class's rows that each model finds."""
 
+from collections.abc import Iterator
 from dataclasses import replace
 from math import exp, inf, log, sqrt
 from typing import NamedTuple
@@ -97,14 +98,18 @@ class Detection(Accuracy):
             min(HALF * least_flags, limits.more),
         )
         proof = super().prove(replace(test, tolerance=1 - harmful), sample)
-        few_flags = gain_over_ratio(limits.safe * max(1.0, least_recall)).opposite
         return Proof(
             proof.log_harm + log(1 - _FLAG_ALPHA),
-            min(
-                proof.log_safe, sample.weigh(few_flags, bet_on_errors, score_errors, of_values=True)
-            ),
+            min(proof.log_safe, _weigh_flags(test, sample, least_recall)),
             _compare_flags(test, sample, least_flags, least_recall) or proof.concern,
         )
+
+    @override
+    def list_conditions(self, test: GateHypotheses, sample: Sample) -> Iterator[str]:
+        log_few = _weigh_flags(test, sample, _bound_ratio(sample, -1, test.alpha_safe))
+        if not sample.matches_flags and log_few < -log(test.alpha_safe):
+            more = compute_flag_limits(test.margin).safe - 1
+            yield f"Safe also needs a proof that the candidate flags under {more:.0%} more rows"
 
     @override
     def find_effect(self, test: GateHypotheses, sample: Sample) -> Effect:
@@ -146,6 +151,12 @@ class Detection(Accuracy):
     def describe_values(self, test: GateHypotheses, sample: Sample) -> str:
         stable, candidate = _count_hits(sample.values) / sample.values[0]
         return f"the candidate flags {candidate:.2%} of the rows and {test.baseline} {stable:.2%}"
+
+
+def _weigh_flags(test: GateHypotheses, sample: Sample, least_recall: float) -> float:
+    """Return the log evidence against "the candidate flags too many rows for its recall"."""
+    few = gain_over_ratio(compute_flag_limits(test.margin).safe * max(1.0, least_recall)).opposite
+    return sample.weigh(few, bet_on_errors, score_errors, of_values=True)
 
 
 def _count_hits(moments: FloatArray) -> FloatArray:

@@ -18,7 +18,7 @@ from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.pairs.clusters import estimate_design_effect
 from sluice_judge.pairs.measure import Sample
 from sluice_judge.pairs.recall import FOUND_SHARE, HALF, SLACK
-from sluice_judge.pairs.review_sums import ALL, CLASSES, COLUMN, USERS
+from sluice_judge.pairs.review_sums import ALL, CLASSES, COLUMN, PLAIN, USERS
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.selection import MIN_OUTCOMES
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
@@ -50,7 +50,7 @@ class ScaledSample:
         needed = units.days + units.lacking[Unit.DAY] if Unit.DAY in units.lacking else 0
         self.lacks_days = usable.tally.newest // DAY_SECONDS + 1 < needed
         """Whether the pairs, with or without labels, cover fewer days than the gate needs."""
-        self._only_class = review.only_class
+        self._only_class, self._checks_plain = review.only_class, usable.checks_plain
         self.pairs, deciding = review.census.get(ALL, {}).get(ALL, (0.0, 0.0))
         self.deciding = self.pairs if rows is ReviewRows.RANDOM else deciding
         self.drawn = review.samples.get(rows, ReviewedSample(known=_NOTHING))
@@ -70,6 +70,9 @@ class ScaledSample:
             self._base,
             units=Units(),
             cohorts=np.array([moments]),
+            corrections=np.array(sums[PLAIN][ALL])
+            if PLAIN in sums and self._checks_plain
+            else None,
             rows=count + others,
             classes={name: np.array(classes[name]) for name in sorted(classes) if self._has(name)},
             design_effect=max(self.drawn.design_effect, 1 + share * (self._count_repeats() - 1)),

@@ -13,6 +13,7 @@ from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.error_gain import Gain
 from sluice_judge.pairs.clusters import estimate_design_effect
 from sluice_judge.pairs.measure import Measure
+from sluice_judge.pairs.plain import find_corrections
 from sluice_judge.pairs.rows import PairRows, Values, is_present
 from sluice_judge.pairs.table import compute_moments, sum_groups
 from sluice_judge.segments import OTHER
@@ -22,7 +23,7 @@ ALL, USERS, COLUMN = "all", "users", "by "
 """In a census, each of their groups has its pairs, and the deciding ones among them."""
 CLASSES = "classes"
 """In a census: how often both models, only stable and only the candidate predicted a class."""
-SIMILARITY = "similarity"
+SIMILARITY, PLAIN = "similarity", "plain"
 
 
 def find_deciding_rows(measure: Measure, *, matches_flags: bool) -> ReviewRows:
@@ -114,6 +115,9 @@ def _sum_losses(measure: Measure, rows: PairRows, labels: Values, is_counted: Bo
     moments = _compute_losses(measure, rows, labels) * is_counted
     sums = _sum_by_segment(rows, moments)
     sums[ALL] = {ALL: (*sums[ALL][ALL], float(is_counted.sum()))}
+    limited = measure.compute_losses(rows, labels)
+    if (corrections := find_corrections(measure, rows, labels, limited, is_counted)[1]).any():
+        sums[PLAIN] = {ALL: tuple(corrections.sum(axis=1).tolist())}
     if measure.deciding_rows is ReviewRows.DISAGREEMENTS:
         sums[CLASSES] = _sum_by_name(labels, moments)
     return sums

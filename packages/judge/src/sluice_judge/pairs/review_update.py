@@ -12,7 +12,7 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import ACCURACY, GateHypotheses
 from sluice_judge.label import is_mismatch
 from sluice_judge.late_harm import SUSPICIOUS_E
-from sluice_judge.pair_evidence import Concern, ReviewEvidence
+from sluice_judge.pair_evidence import LIMIT_CONCERNS, Concern, ReviewEvidence
 from sluice_judge.pairs.measure import Proof
 from sluice_judge.pairs.review_plan import estimate_sample_size, needs_no_labels
 from sluice_judge.pairs.review_sample import CAUTIOUS, HOPEFUL, ScaledSample
@@ -120,7 +120,7 @@ def _judge(sample: ScaledSample, before: Evidence, ordinary: Evidence) -> Eviden
         _judge_column(sample, replace(before, paired=paired), one) for one in before.segments
     )
     after = _decide(test, sample, before, ordinary, replace(after, segments=columns))
-    is_lasting = paired.concern in {Concern.OUTLIERS, Concern.LARGE_ERRORS}
+    is_lasting = paired.concern in LIMIT_CONCERNS
     concern = paired.concern if is_lasting else None
     if after.verdict is Verdict.INCONCLUSIVE:
         is_mild = paired.concern in {None, Concern.SUSPECTED}

@@ -53,6 +53,8 @@ class PairPage:
     weights: FloatArray | None = None
     """For a weighted metric. A table has `weighted.scale_weights`, and a shadow the recorded
     weights, where NaN is missing."""
+    ranks: FloatArray | None = None
+    """For a table: the share of all rows that each score outranks, so that its AUC is exact."""
 
 
 class Reference(NamedTuple):
@@ -117,6 +119,13 @@ def find_top_cuts(scores: FloatArray, capacity: float) -> tuple[float, ...]:
     cuts = np.array([[np.partition(one, -ceil(size))[-ceil(size)]] for one in scores])
     shares = (size - (scores > cuts).sum(axis=1)) / (scores == cuts).sum(axis=1)
     return (*cuts.ravel().tolist(), *shares.tolist())
+
+
+def rank_values(values: FloatArray) -> FloatArray:
+    """Return the share of the values below each value. Ties count as half."""
+    _, places, counts = np.unique(values, return_inverse=True, return_counts=True)
+    ranks: FloatArray = ((counts.cumsum() - counts / 2) / len(values))[places]
+    return ranks
 
 
 def _count_below(limits: tuple[float, ...] | FloatArray, ranks: FloatArray) -> Places:

@@ -8,6 +8,7 @@ from typing import Self
 import numpy as np
 from sluice_core.rules_version import LEFT_OUT_RULES, SEASON_RULES, UNIT_RULES
 from sluice_core.tally import Tally
+from sluice_core.text import to_one_line
 from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
 
 from sluice_judge.e_values import FloatArray
@@ -18,10 +19,12 @@ from sluice_judge.pairs import table
 from sluice_judge.pairs.clusters import estimate_design_effect
 from sluice_judge.pairs.measure import Sample
 from sluice_judge.pairs.measures import MEASURES
+from sluice_judge.pairs.plain import SUMS, WIDTH
 from sluice_judge.pairs.rows import FLAGGED_LEVEL
 from sluice_judge.pairs.selection import select_cohorts
 from sluice_judge.pairs.unit_choice import Timeline, UnitChoice, build_timeline
 from sluice_judge.pairs.units import Unit
+from sluice_judge.segment_e_values import THIN_SHARE, compute_limits
 
 
 class UsableTally:
@@ -37,12 +40,13 @@ class UsableTally:
         """A tally that lacks some of its cohorts needs the design effects of the whole one."""
         self.measure = MEASURES[test.kind]
         self.tally = tally
-        self.counts_units = self._checks_left_out = False
+        self.counts_units = self._checks_left_out = self.checks_plain = False
         count = tally.newest // table.find_cohort_length(tally.newest) + 1
         self.sums = table.to_matrix(tally.cohorts, count)
         self.total: FloatArray = self.sums.sum(axis=0)
-        self.effects = effects or (self._estimate_effects(test) if tally.users else (1.0, 1.0))
-        design_effect, values_effect = self.effects
+        of_users = effects or (self._estimate_effects(test) if tally.users else (1.0, 1.0))
+        design_effect, values_effect = (max(one, tally.repeats) for one in of_users)
+        self.effects = design_effect, values_effect
         self.selection = select_cohorts(
             test, tally, self.sums, design_effect, only_positives=self.measure.only_positives
         )
@@ -67,6 +71,11 @@ class UsableTally:
         usable = cls(test, paired.tally, paired.earlier_loss, effects)
         usable.counts_units = paired.rules >= UNIT_RULES
         usable._checks_left_out = paired.rules >= LEFT_OUT_RULES and paired.tally.extent is not None
+        usable.checks_plain = not paired.accepts_limits
+        if usable.checks_plain and paired.tally.plain:
+            found = table.to_matrix(paired.tally.plain, len(usable.sums), WIDTH)
+            if (found := found[usable.sample.cohorts[:, 0] > 0]).any():
+                usable.sample = replace(usable.sample, corrections=found.sum(axis=0))
         if usable.counts_units:
             usable.sample = usable._add_units(test, paired)
         return usable
@@ -77,6 +86,21 @@ class UsableTally:
         losses[1:3] += self.tally.excess[:2] if excess else 0.0
         whole = replace(self.sample, cohorts=losses[None], rows=_count_rows(self.sums))
         return self.measure.estimate_loss(test, whole)
+
+    def find_limited_segment(self, test: GateHypotheses) -> str:
+        """Name a segment that is within its margin only because errors are limited, if any."""
+        for column, corrections in self.tally.plain_groups.items() if self.checks_plain else ():
+            groups = self._sum_groups(column)
+            pairs = max(sum(one[0] for one in groups.values()), 1.0)
+            for name in sorted(corrections.keys() & groups.keys()):
+                share, limited = groups[name][0] / pairs, groups[name][1:]
+                labels = sum(one[1] for one in self.tally.groups[column][name].values())
+                plain = limited.copy()  # the corrections also cover labels that are not usable
+                plain[SUMS] += np.array(corrections[name][0]) * limited[0] / max(labels, 1.0)
+                gain = self.measure.build_gain(test, self.sample, compute_limits(test, share)[1])
+                if share >= THIN_SHARE and gain.sums(plain)[0] < 0 <= gain.sums(limited)[0]:
+                    return to_one_line(f"{column}={name}")
+        return ""
 
     def hides_loss(self, test: GateHypotheses) -> bool:
         """Return whether a table exceeds the margin together with its selective labels."""

@@ -14,6 +14,7 @@ from sluice_core.tally import Cohorts, ReviewTally, Tally, TallyQuery
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pair_evidence import MAX_GROUPS
 from sluice_judge.pairs.measure import Measure
+from sluice_judge.pairs.plain import SUMS, find_corrections
 from sluice_judge.pairs.rows import (
     FLAGGED_LEVEL,
     PairRows,
@@ -85,23 +86,42 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
     if more.is_recount:
         before = Tally(newest=more.newest, is_recount=True)
     factor = find_cohort_length(more.newest) // find_cohort_length(before.newest)
-    groups = {
-        column: _add_groups(before.groups.get(column, {}), more.groups.get(column, {}), factor)
-        for column in sorted({*before.groups, *more.groups})
-    }
     return replace(
-        more,
+        add_plain(more, before, factor),
         cohorts=_add_cohorts(before.cohorts, more.cohorts, factor),
-        groups=groups,
+        groups=_add_columns(before.groups, more.groups, factor),
         users=_add_cohorts(before.users, more.users, 1),
         days=_add_cohorts(before.days, more.days, 1),
         correction_delay=max(before.correction_delay, more.correction_delay),
         outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
         excess=tuple(map(add, before.excess, more.excess)),
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
+        repeats=more.repeats or before.repeats,
         is_recount=before.is_recount,
         review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
     )
+
+
+def add_plain(more: Tally, before: Tally, factor: int = 1) -> Tally:
+    """Return `more` with the corrections of both tallies."""
+    return replace(
+        more,
+        plain=_add_cohorts(before.plain, more.plain, factor),
+        plain_groups=_add_columns(before.plain_groups, more.plain_groups, 1),
+    )
+
+
+def sum_plain(
+    places: Places, corrections: FloatArray, cohorts: Places, segments: Mapping[str, Values]
+) -> Tally:
+    """Return a tally that has only the result of `find_corrections`."""
+    if not len(places):
+        return Tally()
+    groups = {
+        column: sum_groups(names[places], np.zeros_like(places), corrections[SUMS])
+        for column, names in segments.items()
+    }
+    return Tally(plain=sum_by(cohorts[places], corrections), plain_groups=groups)
 
 
 def _add_reviews(before: ReviewTally, more: ReviewTally) -> ReviewTally:
@@ -139,6 +159,15 @@ def limit_groups(before: Tally, more: Tally) -> Tally:
     return replace(more, groups={**more.groups, CLASSES: classes}) if surplus else more
 
 
+def _add_columns(
+    before: Mapping[str, Mapping[str, Cohorts]],
+    more: Mapping[str, Mapping[str, Cohorts]],
+    factor: int,
+) -> Mapping[str, Mapping[str, Cohorts]]:
+    columns = sorted({*before, *more})
+    return {one: _add_groups(before.get(one, {}), more.get(one, {}), factor) for one in columns}
+
+
 def _add_groups(
     before: Mapping[str, Cohorts], more: Mapping[str, Cohorts], factor: int
 ) -> Mapping[str, Cohorts]:
@@ -167,12 +196,15 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
-    excess = np.zeros(4)
+    excess, plain = np.zeros(4), Tally()
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = is_marked if measure.only_positives else is_labelled & is_comparable(labels)
         is_counted = is_counted & rows.has_weight
-        losses = sign * compute_moments(measure.compute_losses(rows, labels), is_counted)
+        limited = measure.compute_losses(rows, labels)
+        losses = sign * compute_moments(limited, is_counted)
+        places, corrections = find_corrections(measure, rows, labels, limited, is_counted)
+        plain = add_plain(sum_plain(places, sign * corrections, cohorts, page.segments), plain)
         sums[LOSSES] += losses
         excess += sign * measure.sum_excess(rows, labels, is_counted)
         sums[LABELLED_STRATA] += sign * (strata & is_labelled)
@@ -199,6 +231,8 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         days={} if page.days is None else sum_by(page.days, sums[DAY_COLUMNS]),
         outliers=rows.count_outliers(is_new),
         excess=tuple(excess.tolist()),
+        plain=plain.plain,
+        plain_groups=plain.plain_groups,
         weighted=rows.count_weights(is_new),
         is_recount=False,
     )

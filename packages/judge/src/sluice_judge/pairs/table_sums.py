@@ -15,6 +15,7 @@ from sluice_core.tally import Cohorts, Tally, TallyQuery
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs import table
 from sluice_judge.pairs.measure import Measure
+from sluice_judge.pairs.plain import find_corrections
 from sluice_judge.pairs.rows import (
     FLAGGED_LEVEL,
     PairPage,
@@ -100,12 +101,14 @@ class TableSums:
     reference: Reference
     columns: Collection[str]
     weights: FloatArray | None
+    ranks: FloatArray | None
     cells: Cells
     _groups: dict[str, dict[str, dict[int, FloatArray]]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
         self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(4)
+        self._plain = Tally()
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""
@@ -114,16 +117,24 @@ class TableSums:
         )
         if self.weights is not None:
             rows = replace(rows, page=replace(rows.page, weights=self.weights[places]))
+        if self.ranks is not None:
+            rows = replace(rows, page=replace(rows.page, ranks=self.ranks.take(places, axis=1)))
         sums, measure, every = counts.copy(), self.measure, rows.page.is_new
         if (values := measure.compute_values(rows)) is not None:
             sums[table.VALUES] = list(map(page.sum, _iter_moments(values, every)))
         is_counted = is_marked if measure.only_positives else is_compared
-        losses = list(_iter_moments(measure.compute_losses(rows, labels), is_counted))
+        limited = measure.compute_losses(rows, labels)
+        losses = list(_iter_moments(limited, is_counted))
         sums[table.LOSSES] = list(map(page.sum, losses))
         self._sums[:, page.cells] += sums
         self._outliers += outliers
         self._excess += measure.sum_excess(rows, labels, is_counted)
-        span = int(self.cells.cohorts[page.cells[0]]) // table.GROUP_SPAN
+        cohort = int(self.cells.cohorts[page.cells[0]])
+        span = cohort // table.GROUP_SPAN
+        found = find_corrections(measure, rows, labels, limited, is_counted)
+        segments = {one: rows.page.segments[one] for one in self.columns}
+        more = table.sum_plain(*found, np.broadcast_to(cohort, len(places)), segments)
+        self._plain = table.add_plain(more, self._plain)
         for column in sorted(self.columns):
             self._add_groups(column, span, page.segments[column], [every, *losses])
         if measure.by_class and is_compared.any():
@@ -160,7 +171,7 @@ class TableSums:
             if names or column != table.CLASSES
         }
         tally = replace(
-            base,
+            table.add_plain(base, self._plain),
             cohorts=table.sum_by(cohorts, self._sums),
             groups=groups,
             users=table.sum_users(users, self._sums),

@@ -39,6 +39,7 @@ from sluice_judge.segments import (
 _LOSS_DIGITS = 6
 _CLEAR_EXCESS = 2.33
 """The score of a 1% chance in a sign test, which takes at least six rows."""
+_MILD = (Concern.SUSPECTED, Concern.WITHDRAWN)
 _UPLOAD_SECONDS = 600
 """How long the upload of a file that is sorted by outcome may take."""
 _ONLY_CANDIDATE_WRONG, _ONLY_STABLE_WRONG = (0, 0, 1, 0, 1, 0), (0, 1, 0, 1, 0, 0)
@@ -83,6 +84,7 @@ def _judge_labels(
         (_, log_safe, _), safe_samples = _prove(overall, later)
         proof = proof._replace(log_safe=log_safe)
     e_harm, e_safe = (exp(min(one, log(GREATEST_E))) for one in proof[:2])
+    shown = usable.measure.choose_shown(test, usable.sample)
     paired = replace(
         paired,
         problem=_find_problem(test, paired, usable),
@@ -90,7 +92,7 @@ def _judge_labels(
         recent_loss=find_recent_loss(test, paired, usable),
         corrections=round(usable.total[table.CORRECTED]),
         holds_provisionally=_holds_provisionally(overall, paired, usable),
-        loss=round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS),
+        loss=round(usable.measure.estimate_loss(test, shown), _LOSS_DIGITS),
         design_effect=round(usable.sample.design_effect * units.effect, _LOSS_DIGITS),
         varies_by_day=units.varies_by_day,
         is_tentative=units.is_tentative,
@@ -126,9 +128,11 @@ def _check_large_errors(test: GateHypotheses, usable: UsableTally, after: Eviden
     assert after.paired
     stable, candidate = usable.tally.excess[2:]
     is_clear = candidate - stable > _CLEAR_EXCESS * sqrt(max(candidate + stable, 1.0))
-    if after.verdict is Verdict.HARM or after.paired.concern or not is_clear:
+    is_mild = usable.sample.corrections is not None and after.paired.concern in _MILD
+    if after.verdict is Verdict.HARM or (after.paired.concern and not is_mild) or not is_clear:
         return after
-    if not after.paired.loss <= test.margin < usable.estimate_whole_loss(test, excess=True):
+    limited = round(usable.measure.estimate_loss(test, usable.sample), _LOSS_DIGITS)
+    if not limited <= test.margin < usable.estimate_whole_loss(test, excess=True):
         return after
     return replace(after, paired=replace(after.paired, concern=Concern.LARGE_ERRORS))
 
@@ -172,6 +176,10 @@ def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, 
     proof = measure.prove(test, sample.effective)
     if usable.hides_loss(test):
         proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
+    if usable.find_limited_segment(test):
+        proof = Proof(
+            proof.log_harm, min(proof.log_safe, -log(2)), proof.concern or Concern.SUSPECTED
+        )
     samples = round((sample.losses if measure.needs_labels else sample.values)[0])
     if test.kind != ACCURACY or not usable.selection.bounded.any():
         return proof, samples
@@ -255,5 +263,6 @@ def _set_concern(
         concern = found
     of_stable, of_candidate = paired.tally.outliers
     if of_candidate > 2 * of_stable and after.verdict is not Verdict.HARM:
-        concern = concern or Concern.OUTLIERS
+        is_mild = concern is None or (paired.tally.plain and concern in _MILD)
+        concern = Concern.OUTLIERS if is_mild else concern
     return replace(after, paired=replace(paired, concern=concern))

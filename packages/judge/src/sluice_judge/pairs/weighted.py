@@ -86,6 +86,11 @@ class WeightedLoss(Measure):
         weights = 0.0 if rows.page.weights is None else rows.page.weights
         return self._weigh(self._get_base(rows).compute_losses(rows, labels).astype(float), weights)
 
+    @override
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray | None:
+        losses, weights = self._get_base(rows).compute_plain_losses(rows, labels), rows.page.weights
+        return None if losses is None or weights is None else self._weigh(losses, weights)
+
     def _weigh(self, losses: FloatArray, weights: FloatArray | float) -> FloatArray:
         return weights * losses
 
