@@ -2,10 +2,11 @@
 
 import numpy as np
 import pytest
+from sluice_judge.validity.fit import doubt_server
 from sluice_ledger.balance import LABELS, tag_context
-from sluice_ledger.fit import Signal
 from sluice_ledger.queries import BalanceQuery, FitQuery
 from sluice_ledger.records import Target
+from sluice_operator.evidence.label_checks import read_rows
 from support.ledger.rows import answered, truth
 
 ROWS = 400
@@ -14,16 +15,26 @@ NOISE, OTHER = RANDOM.random((2, ROWS))
 YES = (NOISE > 0.5).astype(int)
 ZEROS = YES * 0
 CASES = {
-    "accurate": (YES ^ (OTHER < 0.3), None, YES, "Clear Clear"),
-    "inverted": (1 - YES, None, YES, "Chance Chance"),
-    "unrelated": ((OTHER > 0.5).astype(int), None, YES, "Chance Chance"),
-    "constant": (ZEROS, ZEROS + 0.9, YES, "Constant Constant"),
-    "constant-with-rare-class": (ZEROS, ZEROS + 0.9, (NOISE > 0.99) * 1, "Constant Constant"),
-    "rare-class-with-scores": (ZEROS, 1 - NOISE / 3, (NOISE > 0.9).astype(int), "Constant Clear"),
-    "only-positives-reported": (YES, None, ZEROS + 1, "Unknown Unknown"),
-    "few-labels": (ZEROS[:50], None, YES[:50], "Unknown Unknown"),
-    "amount": (NOISE + OTHER, None, np.exp(20 * NOISE), "Clear Clear"),
-    "unrelated-amount": (OTHER, None, NOISE, "Chance Chance"),
+    "accurate": (YES ^ (OTHER < 0.3), None, YES, "None None"),
+    "inverted": (1 - YES, None, YES, "StableAtChance StableAtChance"),
+    "unrelated": ((OTHER > 0.5).astype(int), None, YES, "StableAtChance StableAtChance"),
+    "constant": (ZEROS, ZEROS + 0.9, YES, "ConstantStable ConstantStable"),
+    "constant-with-rare-class": (
+        ZEROS,
+        ZEROS + 0.9,
+        (NOISE > 0.99) * 1,
+        "ConstantStable ConstantStable",
+    ),
+    "rare-class-with-scores": (
+        ZEROS,
+        1 - NOISE / 3,
+        (NOISE > 0.9).astype(int),
+        "ConstantStable None",
+    ),
+    "only-positives-reported": (YES, None, ZEROS + 1, "None None"),
+    "few-labels": (ZEROS[:50], None, YES[:50], "None None"),
+    "amount": (NOISE + OTHER, None, np.exp(20 * NOISE), "None None"),
+    "unrelated-amount": (OTHER, None, NOISE, "StableAtChance StableAtChance"),
 }
 
 
@@ -43,9 +54,11 @@ def test_fit_separates_real_models_from_wrong_readings(ledger, case):
     spell = ["no", "yes"].__getitem__ if classes else str
     ledger.append_labels(truth(f"r{n}", spell(one)) for n, one in enumerate(labels))
     fit = ledger.query(FitQuery(deployment="churn", revision="churn-a", cursor=0))
-    assert f"{fit.predictions} {fit.scores}" == expected
+    rows = read_rows(fit)
+    without_scores = rows._replace(confidences=rows.confidences * np.nan)
+    assert f"{doubt_server(without_scores)} {doubt_server(rows)}" == expected
     again = ledger.query(FitQuery(deployment="churn", revision="churn-a", cursor=fit.cursor))
-    assert (again.cursor, again.predictions) == (fit.cursor, Signal.UNKNOWN)
+    assert (again.cursor, again.predictions) == (fit.cursor, ())
 
 
 @pytest.mark.parametrize("is_pinned", [False, True])

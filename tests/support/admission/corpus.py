@@ -106,6 +106,7 @@ def _goal(goal: str, **more: str) -> Document:
 _SHADOW, _BRIER = {"type": "Shadow"}, {"name": "brier", "metric": "BrierScore"}
 _BACKTESTED = {"type": "Shadow", "steps": [{"backtest": {}}, MIRROR, CHECK]}
 _COPIES, _ZEROS = {"allowMirroring": True}, {"digest": f"sha256:{'0' * 64}"}
+_DETECTS = {"objective": {"goal": "detect"}}
 _LABEL_TOPIC = {"brokers": "kafka://a.invalid:9092", "labels": "labels", "rejected": "bad"}
 
 
@@ -211,6 +212,12 @@ CASES: tuple[Case, ...] = (
         "score-gates-need-a-score",
         server(_COPIES | _scores("a", "b"), strategy=_SHADOW, gates=[_BRIER]),
         server(_COPIES, strategy=_SHADOW, gates=[_BRIER]),
+    ),
+    Case(
+        rule="detector-names-its-class",
+        before=server(_DETECTS | _scores("a", "b", positive="a")),
+        accepted=server(_DETECTS | _scores("a", "b", positive="b")),
+        refused=server(_DETECTS | _scores("a", "b")),
     ),
     _pair("name-is-plain", named("churn-eu"), named("churn.eu")),
     Case(

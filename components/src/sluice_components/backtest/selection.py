@@ -1,7 +1,7 @@
 """Selects the scored rows that count, and explains what they can and cannot prove."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -9,15 +9,9 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_judge.pairs.rows import UNKNOWN_CLASS
-from sluice_judge.table_warnings import (
-    Misfit,
-    check_approved_only,
-    check_memorized,
-    describe_misfit,
-    describe_placeholder,
-    find_misfits,
-)
+from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
+from sluice_judge.validity.flaws import list_flaws
 from sluice_ledger.label_parser import describe_renamed
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import read_objective
@@ -27,6 +21,7 @@ from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels
 from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
+from sluice_components.judged_objective import convert_objective
 from sluice_components.plural import format_count
 from sluice_components.predict.model_rows import CANDIDATE, STABLE, ModelRows
 from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
@@ -224,7 +219,7 @@ class RowSelection:
         )
         table = rows.build_table(stable)
         warnings = [check_approved_only(table), self._is_unproven and check_memorized(table)]
-        warnings.append(self._check_fit(table, models[:2]))
+        warnings += self._check_validity(table, models[:2])
         return replace(
             rows,
             notes=(*(f"Warning: {one}" for one in warnings if one), *rows.notes),
@@ -232,24 +227,17 @@ class RowSelection:
             against_harm=tuple(self._against_harm),
         )
 
-    def _check_fit(self, table: PairTable, models: Sequence[ModelRows]) -> str:
-        """Distrust labels that fit neither model. If only stable has decayed, return a warning."""
-        if placeholder := describe_placeholder(table):
-            problem, remedy = placeholder
-            self._against_safe.append(f"On these rows, {problem}. {remedy.capitalize()}.")
-            return ""
-        is_quantile = any(read_objective(one.package).quantile for one in models)
-        stable, candidate = find_misfits(table, is_quantile=is_quantile)
-        if not stable:
-            return ""
-        problem, remedy = describe_misfit(stable, candidate)
-        text = f"On these rows, {problem}. {remedy.capitalize()}."
-        if not candidate:
-            return text
-        self._against_safe.append(text)
-        if candidate is stable and stable is not Misfit.UNRELATED:
-            self._against_harm.append(text)
-        return ""
+    def _check_validity(self, table: PairTable, models: Sequence[ModelRows]) -> Iterator[str]:
+        """Distrust the rows for their flaws. If only stable has decayed, yield a warning."""
+        new, old = (read_objective(one.package) for one in models)
+        objective = convert_objective(old, has_probabilities=not np.isnan(table.confidences).any())
+        for flaw in list_flaws(table, replace(objective, quantile=old.quantile or new.quantile)):
+            if flaw.is_of_stable:
+                yield flaw.describe()
+            else:
+                (self.prevent_verdict if flaw.hides_gain else self._against_safe.append)(
+                    flaw.describe()
+                )
 
     def _check_span(self, times: NDArray[np.float64] | None) -> bool:
         """Return whether days are units of evidence, or else note what the traffic covers."""

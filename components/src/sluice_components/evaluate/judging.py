@@ -1,6 +1,6 @@
 """Judges a new model against the champion as a rollout would, by the champion's objective."""
 
-from dataclasses import fields
+from dataclasses import replace
 from typing import Any, Final
 
 import numpy as np
@@ -18,6 +18,7 @@ from sluice_package.objective import Objective
 from sluice_components.evaluate.gross_faults import Pair
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss, format_value
 from sluice_components.holdout_predictions import Predictions
+from sluice_components.judged_objective import convert_objective
 from sluice_components.plural import format_count
 from sluice_components.row_sample import spread_positions
 from sluice_components.row_units import RowUnits
@@ -133,12 +134,11 @@ def _build_table(pair: Pair, units: RowUnits) -> PairTable:
 
 
 def _convert(objective: Objective, pair: Pair) -> ModelObjective:
-    known = objective.model_dump(mode="json", include={one.name for one in fields(ModelObjective)})
-    if costs := objective.costs:
-        known["costs"] = costs.false_positive, costs.false_negative
-    known["has_probabilities"] = objective.positive is not None and all(
+    has_probabilities = all(
         isinstance(one, Predictions) and one.binary and one.probability is not None for one in pair
     )
+    known = convert_objective(objective, has_probabilities=has_probabilities)
     if isinstance(new := pair[0], Predictions) and new.binary:
-        known["minority"] = new.classes[int(np.bincount(new.truth, minlength=2).argmin())]
-    return ModelObjective(**known)
+        rarer = int(np.bincount(new.truth, minlength=2).argmin())
+        return replace(known, minority=new.classes[rarer])
+    return known

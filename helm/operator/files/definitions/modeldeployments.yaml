@@ -305,7 +305,8 @@ spec:
                           minLength: 1
                         maxItems: 1000
                       positive:
-                        description: 'The class of interest, if there are two. Default: the second.'
+                        description: 'The class of interest, if there are two. The goal `detect` needs
+                          it. Default: the second.'
                         type: string
                         maxLength: 128
                         minLength: 1
@@ -4814,7 +4815,8 @@ spec:
                       description: 'A finding that stops the rollout until it is resolved or accepted:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`,
                         `CumulativeLoss`, `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`,
-                        `StableAtChance`, `SharedFailures`, `Withdrawn` or `Suspected`.'
+                        `StableAtChance`, `UnrelatedLabels`, `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`,
+                        `CommonClass`, `RepeatedRows`, `SharedFailures`, `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:
@@ -6561,4 +6563,12 @@ spec:
             == 'SeldonV2')))
           message: 'metadata.name: too long for the StatefulSet that isolation: Server or autoscaling
             creates; use at most 43 characters, or isolation: Shared without autoscaling'
+          optionalOldSelf: true
+        - rule: '!(has(self.spec.model.objective) && self.spec.model.objective.goal == ''detect'' && has(self.spec.model.response)
+            && self.spec.model.response.classes.size() == 2 && !has(self.spec.model.response.positive))
+            || (oldSelf.hasValue() && (has(oldSelf.value().spec.model.objective) && oldSelf.value().spec.model.objective.goal
+            == ''detect'' && has(oldSelf.value().spec.model.response) && oldSelf.value().spec.model.response.classes.size()
+            == 2 && !has(oldSelf.value().spec.model.response.positive)))'
+          message: 'spec.model.response.positive: the goal detect needs the class to find; set it to the
+            rare class'
           optionalOldSelf: true

@@ -27,6 +27,11 @@ class ClassCoverage:
         )
         self._cursor, self._rows, self._pairs = since, Counter[str](), Counter[str]()
 
+    def skip(self, position: int) -> str:
+        """Leave out the rows up to a position in the ledger, and describe any earlier gap."""
+        self._cursor, self._query = position, replace(self._query, cursor=position, since=position)
+        return describe_gap(self._rows, self._pairs)
+
     def find_gap(self, ledger: Ledger, requests: int = 0) -> str:
         """Read the new rows, and describe a class with far fewer pairs than the others, if any."""
         new = ledger.predicted_classes(self.start.deployment, self.start.stable, self._cursor)

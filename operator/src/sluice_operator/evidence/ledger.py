@@ -18,13 +18,14 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
 from itertools import pairwise
-from typing import ClassVar
+from typing import ClassVar, NamedTuple
 
 from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.api.v1alpha1 import AnswerPart, Comparison, Metric
 from sluice_core.errors import SpecError
 from sluice_core.text import format_count
 from sluice_core.types import Arm, CategoryCounts, Cohort, GateQuery, KpiSums, Pairs, Window
+from sluice_judge.pairs.reader import read_position
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.feedback import FeedbackOutcomes
 from sluice_ledger.interface import Ledger
@@ -49,6 +50,7 @@ from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
 from sluice_operator.evidence.class_coverage import ClassCoverage
+from sluice_operator.evidence.label_checks import LabelChecks
 from sluice_operator.evidence.ledger_pairing import PairingChecks
 from sluice_operator.evidence.ledger_pairs import PairLog
 from sluice_operator.evidence.ledger_segments import (
@@ -57,7 +59,6 @@ from sluice_operator.evidence.ledger_segments import (
     split_cohorts,
     split_pairs,
 )
-from sluice_operator.evidence.stable_fit import StableFits
 from sluice_operator.evidence.unknown_classes import read_errors
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
@@ -607,6 +608,12 @@ def _round_edges(edges: tuple[float, ...], digits: int) -> tuple[str, ...]:
     return tuple(repr(float(f"{edge:.{digits}g}")).removesuffix(".0") for edge in edges)
 
 
+class _Shadow(NamedTuple):
+    attempt: tuple[str, str, int]
+    coverage: ClassCoverage
+    was_mirrored: bool
+
+
 class LedgerEvidence:
     """An `EvidenceSource` for gates on labels, predictions and events."""
 
@@ -626,8 +633,9 @@ class LedgerEvidence:
     ) -> None:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
-        self._pairing, self._fits = PairingChecks(clock), StableFits(clock)
-        self._coverage: dict[str, ClassCoverage] = {}
+        self._pairing, self._clock = PairingChecks(clock), clock
+        self._checks: dict[str, LabelChecks] = {}
+        self._coverage: dict[str, _Shadow] = {}
         self._ledger: Ledger | None = None
         self._tagged: dict[str, tuple[str, ...]] = {}
         """For each deployment, the revisions and columns of the last request for tags."""
@@ -641,6 +649,8 @@ class LedgerEvidence:
     def windows(self, name: str, questions: tuple[GateQuery, ...]) -> tuple[Window, ...]:
         """See `EvidenceSource.windows`. A query without a cursor starts counting now."""
         pairs = PairLog()
+        if not any(one.objective for one in questions):
+            self._checks.pop(name, None)
         return tuple(self._window(name, question, pairs) for question in questions)
 
     def format_query(self, question: GateQuery) -> str:
@@ -717,7 +727,9 @@ class LedgerEvidence:
             window = read(self._ledger, name, question)
             if gap := self._find_class_gap(self._ledger, name, question, window):
                 return question.no_data(gap)
-            window = self._fits.explain(self._ledger, name, question, window)
+            if question.objective and not window.error:
+                checks = self._find_checks(name, question.rollout)
+                window = checks.explain(self._ledger, name, question, window, pairs)
             return self._pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
             return question.no_data(str(error))
@@ -725,14 +737,26 @@ class LedgerEvidence:
             self.close()
             return question.no_data(str(error), away=True)
 
+    def _find_checks(self, name: str, rollout: str) -> LabelChecks:
+        if name not in self._checks or self._checks[name].rollout != rollout:
+            self._checks[name] = LabelChecks(rollout, self._clock)
+        return self._checks[name]
+
     def _find_class_gap(self, ledger: Ledger, name: str, gate: GateQuery, window: Window) -> str:
+        """Check the rows that were mirrored. A gate's cursor never passes a gap that was found."""
         is_due = gate.copies is not None and gate.only_copies
         if not (is_due and window.tally and gate.tally) or gate.tally.is_numeric:
             return ""
-        new = ClassCoverage(name, gate.stable, gate.candidate, window.tally.since)
-        if self._coverage.setdefault(name, new).start != new.start:
-            self._coverage[name] = new
-        return self._coverage[name].find_gap(ledger, gate.copies or 0)
+        attempt = gate.stable, gate.candidate, window.tally.since
+        known = self._coverage.get(name)
+        if known is None or known.attempt != attempt:
+            start = read_position(gate, ledger.last_arrival())
+            coverage = ClassCoverage(name, gate.stable, gate.candidate, start)
+            known = _Shadow(attempt, coverage, gate.is_mirrored)
+        self._coverage[name] = known._replace(was_mirrored=gate.is_mirrored)
+        if not (gate.is_mirrored and known.was_mirrored):
+            return known.coverage.skip(ledger.last_arrival())
+        return known.coverage.find_gap(ledger, gate.copies or 0)
 
     def _request_retention(self, ledger: Ledger, name: str, question: GateQuery) -> None:
         """Make the ledger keep predictions until they are mature, unless its period is fixed."""

@@ -12,7 +12,7 @@ from sluice_core.api.scalars import format_with_days
 from sluice_core.errors import SpecError
 from sluice_core.tally import ReviewRows, TallyQuery
 from sluice_core.types import GateQuery, Window
-from sluice_judge.pairs.reader import read_window
+from sluice_judge.pairs.reader import ReadPage, read_window
 from sluice_judge.pairs.rows import UNKNOWN_CLASS, PairPage, Values
 from sluice_ledger.errors import LedgerError, OutdatedServiceError
 from sluice_ledger.interface import Ledger
@@ -47,23 +47,6 @@ class PairLog:
         if question.stable.endswith(ANCHOR_REVISION):
             _check_anchor(ledger, name, question.candidate)
         marks: dict[int, str] = {}
-        weight = question.tally.weight and name_weight_tag(question.tally.weight)
-
-        def read_page(cursor: int, since: int) -> PairPage:
-            query = PairLogQuery(
-                deployment=name,
-                stable=question.stable,
-                candidate=question.candidate,
-                cursor=cursor,
-                since=since,
-                columns=(weight,) if weight else question.by,
-            )
-            page, found = self._read_page(ledger, query, question)
-            _check_retention(question.maturity, found.retention_seconds)
-            marks.update(zip((cursor, found.cursor), found.marks, strict=True))
-            if weight:
-                return replace(page, segments={}, weights=_to_numbers(found.segments[weight]))
-            return page
 
         def read_drawn(rows: ReviewRows, since: int) -> PairPage | None:
             query = ReviewedPairsQuery(
@@ -82,7 +65,33 @@ class PairLog:
 
         if self._last is None:
             self._last = ledger.last_arrival()
+        read_page = self.open(ledger, name, question, marks)
         return read_window(read_page, self._last, question, marks.__getitem__, read_drawn)
+
+    def open(
+        self, ledger: Ledger, name: str, question: GateQuery, marks: dict[int, str]
+    ) -> ReadPage:
+        """Return the reader of a gate's pages, which adds the log's marks to `marks`."""
+        assert question.tally
+        weight = question.tally.weight and name_weight_tag(question.tally.weight)
+
+        def read_page(cursor: int, since: int) -> PairPage:
+            query = PairLogQuery(
+                deployment=name,
+                stable=question.stable,
+                candidate=question.candidate,
+                cursor=cursor,
+                since=since,
+                columns=(weight,) if weight else question.by,
+            )
+            page, found = self._read_page(ledger, query, question)
+            _check_retention(question.maturity, found.retention_seconds)
+            marks.update(zip((cursor, found.cursor), found.marks, strict=True))
+            if weight:
+                return replace(page, segments={}, weights=to_numbers(found.segments[weight]))
+            return page
+
+        return read_page
 
     def _read_page(
         self, ledger: Ledger, query: PairLogQuery, question: GateQuery
@@ -111,7 +120,7 @@ def _to_arrays(page: PairLogPage, query: TallyQuery) -> PairPage:
         mark = UNKNOWN_CLASS if query.is_multiclass else None
         return [mark if one in unknown else one for one in labels] if unknown else labels
 
-    convert, unknown = _to_numbers if query.is_numeric else _to_texts, set(page.unknown_classes)
+    convert, unknown = to_numbers if query.is_numeric else to_texts, set(page.unknown_classes)
     return PairPage(
         cursor=page.cursor,
         has_more=page.has_more,
@@ -123,16 +132,18 @@ def _to_arrays(page: PairLogPage, query: TallyQuery) -> PairPage:
         confidences=np.array((page.stable_confidences, page.candidate_confidences), dtype=float),
         previous_labels=convert(mark_unknown(page.previous_labels)),
         labels=convert(mark_unknown(page.labels)),
-        segments={column: _to_texts(names) for column, names in page.segments.items()},
+        segments={column: to_texts(names) for column, names in page.segments.items()},
         users=np.array(page.users, dtype=np.intp) if any(page.users) else None,
     )
 
 
-def _to_numbers(texts: Sequence[str | None]) -> Values:
+def to_numbers(texts: Sequence[str | None]) -> Values:
+    """Return recorded numbers, with NaN for the missing ones."""
     return np.array(list(map(parse_score, texts)), dtype=float)
 
 
-def _to_texts(texts: Sequence[str | None]) -> Values:
+def to_texts(texts: Sequence[str | None]) -> Values:
+    """Return recorded classes, with "" for the missing ones."""
     return np.array([one or "" for one in texts], dtype=object)
 
 

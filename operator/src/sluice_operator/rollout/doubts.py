@@ -1,7 +1,7 @@
-"""Withholds verdicts on a user's own servers that would not be about the candidate.
+"""Withholds verdicts that would not be about the candidate.
 
-Sluice knows a package's outputs, but it only has a description of a server's. If that or the labels
-are wrong, both versions look alike. If the requests are at fault, both fail alike.
+If the labels or the description of a server's responses are wrong, both versions look alike. If the
+requests are at fault, both fail alike.
 """
 
 from dataclasses import replace
@@ -11,12 +11,13 @@ from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec
 from sluice_core.rules_version import SERVER_RULES
-from sluice_core.types import Arm, Observation, Verdict
-from sluice_judge.pair_evidence import READING_CONCERNS, Concern
+from sluice_core.types import Arm, Observation, Verdict, Window
+from sluice_judge.pair_evidence import READING_CONCERNS, Concern, LabelProblem
 
 from sluice_operator.rollout.shared_outage import list_latest_errors
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import GateState, Status
 
+SCORES, BOTH = "scores", "both"
 MIN_SHARED_FAILURES = 3
 MAX_FAILURE_RATIO, MAX_DEVIATIONS = 1.25, 3.0
 """The candidate's failures are its own beyond this multiple of stable's rate, plus noise."""
@@ -25,17 +26,39 @@ _SCORE_METRICS = frozenset(
 )
 
 
-def choose_stable_check(spec: Spec, status: Status, gate: Gate) -> str:
-    """Return `GateQuery.checks_stable`. One confirmation applies to all gates."""
+def needs_checks(status: Status, gate: Gate) -> bool:
+    """Return whether a gate's labelled rows must pass the checks of validity."""
     is_compared = gate.metric in LABEL_METRICS and gate.comparison is not Comparison.ABSOLUTE
     is_due = status.on_trial and not status.going_back and gate.role is not GateRole.OBSERVE
-    if not (is_compared and is_due and status.stable and status.stable.server):
+    return is_compared and is_due
+
+
+def choose_stable_check(spec: Spec, status: Status, gate: Gate) -> str:
+    """Return `GateQuery.checks_stable`. One confirmation applies to all gates."""
+    if not needs_checks(status, gate) or any(map(is_confirmation, status.accepted)):
         return ""
-    if any(map(is_confirmation, status.accepted)):
-        return ""
+    if not (status.stable and status.stable.server):
+        return BOTH
     is_scorer = spec.model.objective and spec.model.objective.goal is ServerGoal.SCORE
     own = (one.metric for one in spec.gates if one.role is GateRole.OBJECTIVE or one is gate)
-    return "predictions" if _SCORE_METRICS.isdisjoint(own) and not is_scorer else "scores"
+    return "predictions" if _SCORE_METRICS.isdisjoint(own) and not is_scorer else SCORES
+
+
+def find_doubt(status: Status, state: GateState, window: Window) -> Concern | None:
+    """Return why the Safe verdict of a gate that has counted this window is withheld."""
+    evidence, paired = state.evidence, state.evidence.paired
+    doubt = Concern(window.doubt) if window.doubt else None
+    is_selected = evidence.review.basis or (paired and paired.problem is LabelProblem.SELECTIVE)
+    if doubt is Concern.UNRELATED_LABELS and is_selected:
+        doubt = None  # both models can be at chance on the rows where they disagree
+    # Each copy of a row multiplies the e-value by the same factor.
+    repeats = evidence.samples / window.distinct if window.distinct else 0.0
+    if repeats > 1 and evidence.e_safe_max ** (1 / repeats) * state.test.alpha_safe < 1:
+        doubt = doubt or Concern.REPEATED_ROWS
+    is_accepted = (
+        doubt and doubt not in READING_CONCERNS and status.has_accepted(window.gate, doubt)
+    )
+    return doubt if evidence.verdict is Verdict.SAFE and not is_accepted else None
 
 
 def is_confirmation(accepted: str) -> bool:

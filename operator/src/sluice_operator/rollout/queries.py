@@ -21,7 +21,7 @@ from sluice_judge.pair_evidence import Concern
 from sluice_judge.policy import AMOUNT, CLASSIFY
 from sluice_judge.segments import list_columns
 
-from sluice_operator.rollout.doubts import choose_stable_check
+from sluice_operator.rollout.doubts import choose_stable_check, needs_checks
 from sluice_operator.rollout.gates import (
     adapts_maturity,
     find_awaited_gates,
@@ -62,7 +62,8 @@ def build_queries(
     reviews = build_review_queries(spec, status) if reviews is None else reviews
     awaited = (gate for gate in spec.gates if gate.name in find_awaited_gates(spec, status))
     paired = (gate.name for gate in awaited if build_tally_query(gate, status))
-    checking = next(paired, "") if status.mirror and get_relayed(status.candidate) else ""
+    is_shadow = status.mirror or (status.interruption and status.interruption.mirror)
+    checking = next(paired, "") if is_shadow and get_relayed(status.candidate) else ""
     errors = (gate for gate in spec.gates if checking and gate.metric is Metric.ERROR_RATE)
     copies = max((get_gate_state(one, status).evidence.samples for one in errors), default=0)
     return tuple(
@@ -91,7 +92,9 @@ def build_queries(
             tally=build_tally_query(gate, status),
             since=since,
             copies=copies if gate.name == checking else None,
+            is_mirrored=gate.name != checking or bool(status.mirror),
             checks_stable=choose_stable_check(spec, status, gate),
+            objective=_get_objective(gate, status) if needs_checks(status, gate) else None,
             review=reviews.get(gate.name),
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,
@@ -111,10 +114,13 @@ def build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
     is_required = gate.metric in PAIRED_ONLY or gate.labels or evidence.paired
     if not is_required and (objective is None or evidence.samples or evidence.pairs.unlabelled):
         return None
-    is_numeric = gate.metric in {*REGRESSION_METRICS, Metric.PREDICTED_TOTAL}
-    known = objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
     matches_flags = status.has_accepted(gate.name, Concern.FLAGS_MOVED)
-    return build_gate_query(gate, known, matches_flags=matches_flags)
+    return build_gate_query(gate, _get_objective(gate, status), matches_flags=matches_flags)
+
+
+def _get_objective(gate: Gate, status: Status) -> ModelObjective:
+    is_numeric = gate.metric in {*REGRESSION_METRICS, Metric.PREDICTED_TOTAL}
+    return status.objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
 
 
 def _is_only_mirrored(spec: Spec, status: Status, judged: Revision) -> bool:

@@ -10,15 +10,14 @@ from sluice_core.message import Message
 from sluice_core.phase import Phase
 from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_judge.evidence import Evidence
-from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.table import count_missed_by_stable
 from sluice_judge.update import problem_of, update
 
 from sluice_operator.rollout.anchor_gates import is_anchored
 from sluice_operator.rollout.backtest import update_backtest
 from sluice_operator.rollout.backtest_findings import summarize_backtest
-from sluice_operator.rollout.concerns import drop_recent_losses
-from sluice_operator.rollout.doubts import note_shared_failures
+from sluice_operator.rollout.concerns import accept_limits, drop_recent_losses
+from sluice_operator.rollout.doubts import find_doubt, note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
@@ -123,7 +122,11 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         # After the split, no further days could prove or refute a loss, so the rows decide.
         is_split = status.on_trial and status.weight < ALL_TRAFFIC
         counts_days = is_split or status.has_accepted(gate.name)
+        if window.tally:
+            evidence = accept_limits(status, gate.name, state.evidence, seen.rules)
+            state = replace(state, evidence=evidence)
         state = _count_window(state, window, seen, earlier, counts_days=counts_days)
+        state = replace(state, doubt=find_doubt(status, state, window))
     return replace(status, gates={**status.gates, gate.name: state})
 
 
@@ -177,7 +180,6 @@ def _count_window(
     return GateState(
         test=state.test,
         evidence=evidence,
-        doubt=Concern(window.doubt) if window.doubt and evidence.verdict is Verdict.SAFE else None,
         cursor=window.cursor,
         seen_at=seen.now,
         coverage=_add_coverage(state.coverage, window.coverage),

@@ -311,8 +311,15 @@ class GateQuery:
         default=None, repr=False
     )
     """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
+    is_mirrored: Annotated[bool, Field(exclude_if=bool)] = field(default=True, repr=False)
+    """With `copies`: False while an outage has paused the shadow, so that no pairs are missing."""
     checks_stable: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
-    """`predictions` or `scores`, if the source must test those of stable against the labels."""
+    """`predictions` or `scores`, if the source must test those of stable against the labels. With
+    these or with `both`, it also tests whether the labels fit either model."""
+    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = field(
+        default=None, repr=False
+    )
+    """Set if the source must check the validity of the labelled rows."""
 
     def no_data(self, error: str, *, away: bool = False, idle: bool = False) -> "Window":
         """Return a window with an error. It keeps the cursor, so no counts are lost."""
@@ -469,7 +476,9 @@ class Window:
     unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
     """Paired gates: why the labels that arrive have no pair, if the source knows."""
     doubt: Annotated[str, Field(exclude_if=operator.not_)] = ""
-    """The concern that `GateQuery.checks_stable` has raised, if any."""
+    """The concern that the checks of the labelled rows have raised, if any."""
+    distinct: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    """On split traffic with repeated rows: how many independent labels the candidate has."""
     repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
     undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0

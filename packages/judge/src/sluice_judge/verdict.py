@@ -45,7 +45,7 @@ def _needs_tally(test: GateHypotheses, evidence: Evidence) -> bool:
         or paired.varies_by_day
         or paired.is_tentative
         or paired.design_effect > 1
-        or bool(test.min_days)
+        or bool(test.min_days or paired.tally.plain)
     )
 
 
@@ -68,8 +68,8 @@ def explain(test: GateHypotheses, evidence: Evidence) -> str:
     gaps = "" if evidence.verdict is Verdict.HARM else describe_gaps(test, evidence)
     text = f"{proof}; {summary}; {gaps}" if gaps else f"{proof}; {summary}"
     if evidence.design_effect >= _NOTABLE_DESIGN_EFFECT:
-        unit = _name_unit(evidence)
-        text += f"; {evidence.design_effect:.1f} rows count as one, because they share their {unit}"
+        cause = _name_cause(evidence)
+        text += f"; {evidence.design_effect:.1f} rows count as one, because they {cause}"
     found = assess(test, evidence)
     coverage = found.coverage or describe_scope(test, evidence)
     coverage = coverage or describe_no_failures(test, evidence)
@@ -82,12 +82,14 @@ def explain(test: GateHypotheses, evidence: Evidence) -> str:
     return Message("Findings", text, summary=summary, proof=proof)
 
 
-def _name_unit(evidence: Evidence) -> str:
+def _name_cause(evidence: Evidence) -> str:
     assert evidence.paired
+    if evidence.paired.tally.repeats > 1:
+        return "are copies"
     if not evidence.paired.tally.users:
-        return "day"
+        return "share their day"
     group = "group" if evidence.looks_once else "user"
-    return f"{group} or day" if evidence.paired.varies_by_day else group
+    return f"share their {group}" + " or day" * evidence.paired.varies_by_day
 
 
 def find_warning(test: GateHypotheses, evidence: Evidence) -> str:

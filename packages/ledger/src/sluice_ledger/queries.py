@@ -638,12 +638,12 @@ class BalanceQuery(OfCohort[balance.Balance], name="balance"):
 
 
 @dataclass(frozen=True, kw_only=True)
-class FitQuery(OfRevision[fit.Fit], name="fit"):
-    """Test the latest served predictions against their labels, if any came after the cursor."""
+class FitQuery(OfRevision[fit.LatestLabels], name="fit"):
+    """Read the latest served predictions with their labels, if any came after the cursor."""
 
     @override
-    def evaluate(self, snapshot: Snapshot) -> fit.Fit:
-        return fit.read_fit(snapshot, self.to_dict())
+    def evaluate(self, snapshot: Snapshot) -> fit.LatestLabels:
+        return fit.read_latest(snapshot, self.to_dict())
 
 
 @dataclass(frozen=True, kw_only=True)

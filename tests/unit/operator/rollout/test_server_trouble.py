@@ -18,7 +18,8 @@ from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.rollout.status import Pause, PauseReason
+from sluice_operator.rollout.status import Interruption, Pause, PauseReason, Recovery
+from support.ledger.rows import answered
 from support.rollout.specs import NOW, sight, spec, status, window
 
 RESPONSE = {"score": "p", "classes": ["0", "1"]}
@@ -154,3 +155,28 @@ def test_a_secret_that_signs_in_every_caller_is_reported(credentials, access, is
     model = OLD | {"secretName": "key", "request": {"credentials": credentials}}
     serving = status(stable=build_revision("churn", spec(model=model)), candidate=SECOND)
     assert bool(describe_exposure(spec(model=NEW, access=access), serving)) == is_open
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_rows_that_were_not_mirrored_are_no_gap(tmp_path, is_paused, restarts):
+    gates = [{"name": "quality", "metric": "Detection", "positive": "1", "comparison": "Paired"}]
+    wanted = apply_defaults(spec(model=NEW, strategy={"type": "Shadow"}, gates=gates))
+    shadow = status(stable=FIRST, candidate=SECOND, weight=0, mirror=100, step=1, gates={})
+    held = Interruption(recovery=next(iter(Recovery)), since=shadow.since, weight=0, mirror=100)
+    paused = replace(shadow, mirror=0, interruption=held) if is_paused else shadow
+    periods = [(shadow, "", 2), (shadow, "0001", 2), (paused, "1", 1), (shadow, "", 2)]
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        source, cursor = LedgerEvidence(lambda: ledger), ""
+        for period, (state, classes, models) in enumerate([*periods, periods[1]]):
+            if restarts and period == len(periods):
+                source = LedgerEvidence(lambda: ledger)
+            ledger.append_predictions(
+                answered(f"{period}-{n}", one.name, said=said, mirrored=one is SECOND)
+                for n, said in enumerate(classes * 60)
+                for one in (FIRST, SECOND)[:models]
+            )
+            (query,) = (one for one in build_queries(wanted, state) if one.copies is not None)
+            (window,) = source.windows("churn", (replace(query, cursor=cursor),))
+            cursor = window.cursor
+    assert ("fix its failures" in window.error) != is_paused

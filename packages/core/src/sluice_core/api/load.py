@@ -26,6 +26,7 @@ from sluice_core.api.v1alpha1 import (
     TemplateKind,
 )
 from sluice_core.api.validation.governance import GovernanceObject, validate_governance
+from sluice_core.api.validation.server import NEEDS_POSITIVE, lacks_positive
 from sluice_core.api.validation.validate import validate_gates, validate_spec
 from sluice_core.errors import Problem, SpecError
 
@@ -165,6 +166,8 @@ def _parse_document(document: Any) -> ModelDeployment | Template | GovernanceObj
     stated = {key: value for key, value in document["spec"].items() if key in _PROTECTIONS}
     if problems := list(_check_empty_keys(stated, "spec")):
         raise SpecError.from_problems(problems)
+    if lacks_positive(wanted.spec.model):
+        raise SpecError(NEEDS_POSITIVE.message, code="RuleViolation")
     return wanted
 
 

@@ -92,7 +92,7 @@ class ServerResponse(ApiModel):
     classes: tuple[ClassName, ...] = Field(default=(), max_length=1000)
     """The classes, as quoted strings. Without them, the model is a regression."""
     positive: ClassName | None = None
-    """The class of interest, if there are two. Default: the second."""
+    """The class of interest, if there are two. The goal `detect` needs it. Default: the second."""
     threshold: Annotated[Decimal, Field(gt=0, lt=1)] | None = None
     """Without `prediction`, the score from which `positive` is predicted. Default: 0.5."""
 

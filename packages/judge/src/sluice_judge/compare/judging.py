@@ -1,33 +1,23 @@
-"""Judges a table with the gates of a drafted policy and the built-in guardrails."""
+"""Judges a table, and withholds the verdicts that its rows cannot support."""
 
-from collections import Counter
-from typing import Final
+from dataclasses import replace
 
-import numpy as np
-from sluice_core.api.metric import LABEL_METRICS
-from sluice_core.api.v1alpha1 import Gate, Metric
-from sluice_core.tally import ModelObjective, Tally
+from sluice_core.tally import ModelObjective
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
-from sluice_judge import policy
-from sluice_judge.compare.result import Comparison, build_comparison
-from sluice_judge.evidence import Evidence
-from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
-from sluice_judge.outcome import GateOutcome, get_proven_concern
-from sluice_judge.pairs.label_gaps import differs_more
-from sluice_judge.pairs.rows import is_comparable
-from sluice_judge.pairs.update import update_pairs
-from sluice_judge.segment_evidence import ColumnEvidence
+from sluice_judge.compare.default_gates import run_default_gates
+from sluice_judge.compare.result import Comparison
 from sluice_judge.tables import PairTable
-
-_GAP_FACTOR: Final = 3
-_OUTLIER_FACTOR: Final = 20
-"""As in a hold-out, an error above this multiple of the mean does not widen the margin further."""
+from sluice_judge.validity.copies import find_copies
+from sluice_judge.validity.flaws import Flaw, list_flaws
 
 
 def compare_table(
-    table: PairTable, objective: ModelObjective, margin: float | None = None
+    table: PairTable,
+    objective: ModelObjective,
+    margin: float | None = None,
+    notes: list[str] | None = None,
 ) -> Comparison:
     """Return the verdict of a first backtest on these rows with an unedited policy.
 
@@ -35,65 +25,35 @@ def compare_table(
         table: At least one row. Each of its segment columns is judged.
         objective: What the models are for, which selects the gates.
         margin: The margin of the quality gate. By default it follows from stable's errors.
+        notes: Receives the findings. Pass it if a user has supplied the predictions, so that
+            stable's may be wrong too.
 
     Raises:
         SpecError: The objective does not fit the predictions.
     """
-    metric = policy.choose_quality_metric(objective)
-    main = policy.build_main_gate(
-        objective, _choose_margin(metric, table) if margin is None else margin
-    )
-    is_multiclass = objective.goal != policy.AMOUNT and objective.positive is None
-    required = (
-        *policy.list_weighted_gates(objective, margin),
-        main.model_copy(update={"by": tuple(table.segments)}),
-        *policy.list_companions(metric, is_multiclass=is_multiclass),
-    )
-    taken = {gate.metric for gate in required}
-    gates = (*required, *(one for one in policy.list_aspects(objective) if one.metric not in taken))
-    tallies = table.tally_all(
-        (one.metric, build_gate_query(one, objective), _list_columns(one, table)) for one in gates
-    )
-    outcomes = [
-        _judge(fill_gate(one), _list_columns(one, table), tally, is_required=one in required)
-        for one, tally in zip(gates, tallies, strict=True)
-    ]
-    return _check_gaps(build_comparison(table, objective, outcomes), table)
+    found, is_supplied = run_default_gates(table, objective, margin), notes is not None
+    notes = [] if notes is None else notes
+    if (is_copy := find_copies(table)) is not None:
+        notes.append(
+            f"The table seems to have {format_count(int(is_copy.sum()), 'duplicated row')}."
+        )
+        # Equal rows stay, because some may be real.
+        distinct = run_default_gates(table.select(~is_copy), objective, margin)
+        if found.verdict not in {Verdict.INCONCLUSIVE, distinct.verdict}:
+            reason = f"the verdict is {found.verdict} only if duplicated rows count as new evidence"
+            found = _undecide(found).withhold_safety(reason, "remove the duplicates")
+    for flaw in list_flaws(table, objective):
+        if not flaw.is_of_stable or (is_supplied and flaw.is_of_setup):
+            found = _withhold(found, flaw)
+        if flaw.problem not in found.message:
+            notes.append(flaw.describe())
+    return found
 
 
-def _check_gaps(found: Comparison, table: PairTable) -> Comparison:
-    """Withhold Safe if the labels say little about days without any, such as the latest ones."""
-    gaps = table.all_gaps if found.verdict == Verdict.SAFE else None
-    if gaps is None or not differs_more(gaps, (table.predictions, table.confidences), _GAP_FACTOR):
-        return found
-    return found.withhold_safety(
-        f"the models differ over {_GAP_FACTOR} times as much in the"
-        f" {format_count(int(gaps.sum()), 'row')} on days without any label",
-        "check those predictions, and add their labels or remove the rows",
-    )
+def _withhold(found: Comparison, flaw: Flaw) -> Comparison:
+    found = _undecide(found) if flaw.hides_gain else found
+    return found.withhold_safety(flaw.problem, flaw.remedy)
 
 
-def _choose_margin(metric: Metric, table: PairTable) -> float:
-    is_labelled = is_comparable(table.labels)
-    if metric not in {Metric.ACCURACY, Metric.MEAN_ABSOLUTE_ERROR} or not is_labelled.any():
-        return policy.get_default_margin(metric)
-    labels, stable = table.labels[is_labelled], table.predictions[0][is_labelled]
-    if metric is Metric.ACCURACY:
-        error_rate = float(np.mean(labels != stable))
-        commonest = max(Counter(labels.tolist()).values()) / len(labels)
-        return policy.choose_accuracy_margin(error_rate, 1 - error_rate - commonest)
-    errors = np.nan_to_num(np.abs(labels - stable), posinf=0.0)
-    errors = np.minimum(errors, _OUTLIER_FACTOR * errors.mean())
-    return policy.choose_error_margin(float(errors.mean()), float(errors.var()))
-
-
-def _list_columns(gate: Gate, table: PairTable) -> tuple[str, ...]:
-    return tuple(table.segments) if gate.metric in LABEL_METRICS and gate.by != () else ()
-
-
-def _judge(gate: Gate, names: tuple[str, ...], tally: Tally, *, is_required: bool) -> GateOutcome:
-    columns = tuple(ColumnEvidence(column=name, is_required=bool(gate.by)) for name in names)
-    evidence = update_pairs(build_hypotheses(gate), Evidence(segments=columns), tally, 0.0)
-    return GateOutcome(
-        gate=gate, evidence=evidence, is_required=is_required, concern=get_proven_concern(evidence)
-    )
+def _undecide(found: Comparison) -> Comparison:
+    return replace(found, verdict=Verdict.INCONCLUSIVE.value)

@@ -120,6 +120,11 @@ def read_window(
     )
 
 
+def read_position(query: GateQuery, last: int) -> int:
+    """Return the position up to which a gate has counted the log, given the log's last position."""
+    return _parse_cursor(query, last).position
+
+
 def _start_review(query: GateQuery, cursor: _Cursor) -> ReviewTally | None:
     """Return None unless the census can cover all pairs."""
     assert query.tally

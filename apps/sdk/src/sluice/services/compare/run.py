@@ -13,21 +13,10 @@ from sluice_core.tally import ModelObjective
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 from sluice_judge.compare.judging import compare_table
-from sluice_judge.compare.result import Comparison
 from sluice_judge.e_values import BoolArray
 from sluice_judge.pairs.rows import Values, is_present
-from sluice_judge.policy import CLASSIFY, DETECT
-from sluice_judge.table_warnings import (
-    Misfit,
-    check_approved_only,
-    check_memorized,
-    describe_misfit,
-    describe_placeholder,
-    find_misfits,
-    has_copies,
-)
+from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
-from sluice_package.objective import RARE_SHARE
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.context import read_groups, read_segments, read_times
@@ -61,13 +50,10 @@ def _compare(data: Any, options: CompareOptions) -> ComparisonResult:
     )
     if table.times is not None:
         dated = _leave_out(table, np.isnan(table.times), "without a time", notes)
-    found = _check_fit(compare_table(dated, objective, options.margin), dated, objective, notes)
-    if has_copies(dated):
-        found = _check_without_copies(found, dated, objective, options.margin, notes)
+    found = compare_table(dated, objective, options.margin, notes)
     if missing:
         remedy = "add the missing predictions, or remove these rows"
         found = found.withhold_safety("; ".join(missing), remedy)
-    found = _check_minority(found, dated, objective)
     if dated is not table and found.verdict == Verdict.SAFE:
         whole = compare_table(replace(table, times=None), objective, options.margin)
         if whole.verdict != Verdict.SAFE:
@@ -111,63 +97,6 @@ def _describe_missing(
         if any(only_candidate[one].mean() > _MAX_WITHOUT_STABLE for one in parts):
             rows = format_count(count, "row")
             yield f"stable has no prediction for {rows} that the candidate predicts"
-
-
-def _check_minority(found: Comparison, table: PairTable, objective: ModelObjective) -> Comparison:
-    """Require Safe by the inferred objective too, if the common class is to be detected."""
-    minority, is_recall = objective.minority, objective.goal == DETECT and not objective.capacity
-    if found.verdict != Verdict.SAFE or not is_recall or objective.positive == minority:
-        return found
-    is_rare = (table.labels == minority).sum() < RARE_SHARE * found.labels
-    inferred = replace(objective, goal=DETECT if is_rare else CLASSIFY, positive=minority)
-    if (verdict := compare_table(table, inferred).verdict) == Verdict.SAFE:
-        return found
-    return found.withhold_safety(
-        f"{objective.positive!r} is the more common class, so its recall can hide a loss of"
-        f" {minority!r}; with the objective {inferred.goal} for that class, the verdict is"
-        f" {verdict}",
-        "let Sluice infer the objective",
-    )
-
-
-def _check_fit(
-    found: Comparison, table: PairTable, objective: ModelObjective, notes: list[str]
-) -> Comparison:
-    """Withhold Safe if a column is probably wrong. Stable can decay to chance, but no further."""
-    if placeholder := describe_placeholder(table):
-        return found.withhold_safety(*placeholder)
-    stable, candidate = find_misfits(table, is_quantile=bool(objective.quantile))
-    if not stable:
-        return found
-    problem, remedy = describe_misfit(stable, candidate)
-    if candidate or stable is not Misfit.UNRELATED:
-        found = found.withhold_safety(problem, remedy)
-    if problem not in found.message:
-        notes.append(f"On these rows, {problem}. {remedy.capitalize()}.")
-    return found
-
-
-def _check_without_copies(
-    found: Comparison,
-    table: PairTable,
-    objective: ModelObjective,
-    margin: float | None,
-    notes: list[str],
-) -> Comparison:
-    """Require the verdict on the distinct rows too. Equal rows stay, because some may be real."""
-    keys = {"hash": table.hashes, "label": table.labels, "time": table.times, "group": table.groups}
-    is_copy = pd.DataFrame(keys).duplicated().to_numpy()
-    if not (count := int(is_copy.sum())):
-        return found
-    notes.append(f"The table seems to have {format_count(count, 'duplicated row')}.")
-    if found.verdict == Verdict.INCONCLUSIVE:
-        return found
-    if compare_table(table.select(~is_copy), objective, margin).verdict == found.verdict:
-        return found
-    return replace(found, verdict=Verdict.INCONCLUSIVE.value).withhold_safety(
-        f"the verdict is {found.verdict} only if duplicated rows count as new evidence",
-        "remove the duplicates",
-    )
 
 
 def _read_table(

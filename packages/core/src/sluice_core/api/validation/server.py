@@ -61,7 +61,30 @@ def _build_relay_rule(
 
 _CLASSES = "(has(self.response) ? self.response.classes.size() : 0)"
 _IS_FEEDBACK = "(has({0}.objective) && {0}.objective.goal == 'feedback')"
+_LACKS_POSITIVE = (
+    "(has({0}.objective) && {0}.objective.goal == 'detect' && has({0}.response)"
+    " && {0}.response.classes.size() == 2 && !has({0}.response.positive))"
+)
+NEEDS_POSITIVE = Rule(
+    name="detector-names-its-class",
+    at="",
+    cel=f"!{_LACKS_POSITIVE.format('self.spec.model')}"
+    f" || (oldSelf.hasValue() && {_LACKS_POSITIVE.format('oldSelf.value().spec.model')})",
+    message="spec.model.response.positive: the goal detect needs the class to find; set it to the"
+    " rare class",
+    allows_existing=True,
+)
+"""Python checks it for manifests only, because stored deployments may lack the field."""
+
+
+def lacks_positive(model: Model) -> bool:
+    """Return whether a detector leaves open which of its classes it must find."""
+    is_detector = model.objective is not None and model.objective.goal == "detect"
+    return is_detector and model.response is not None and not model.response.positive
+
+
 SERVER = (
+    NEEDS_POSITIVE,
     _MODEL.build(
         name="model-is-a-package-or-a-server",
         at="spec.model",

@@ -1,0 +1,67 @@
+"""Safe implies that the textbook metric on the same rows is within the margin."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from sklearn import metrics
+from sluice_core.tally import ModelObjective
+from sluice_judge.compare.judging import compare_table
+from sluice_judge.tables import PairTable
+from support.shadow_labels import open_gate
+
+MARGIN, ROWS = 0.05, 4000
+SQUARED = ModelObjective(goal="amount", loss="squared")
+ABSOLUTE = replace(SQUARED, loss="absolute")
+GOALS = {
+    "squared": (SQUARED, metrics.mean_squared_error),
+    "absolute": (ABSOLUTE, metrics.mean_absolute_error),
+    "median": (replace(ABSOLUTE, quantile=0.5), metrics.mean_pinball_loss),
+    "weighted": (replace(SQUARED, weight="w"), metrics.mean_squared_error),
+}
+
+
+def draw(rng, kind):
+    """Return labels and predictions, of which limited errors favour the candidate."""
+    if kind == 0:  # rare claims, which the candidate ignores
+        chance = rng.beta(0.02, 3, ROWS)
+        labels, stable = 500.0 * (rng.random(ROWS) < chance), 500 * chance
+        return labels, stable, stable * rng.uniform(0, 0.6)
+    mean = rng.lognormal(3, 0.5, ROWS)
+    labels, stable = mean + rng.normal(size=(2, ROWS))
+    is_wild = rng.random(ROWS) < 0.0005
+    return labels, stable, mean + (kind == 1) * is_wild * 10 ** rng.uniform(1, 3.5)
+
+
+def limit(objective, labels, stable):
+    return replace(objective, error_cap=float(np.quantile(np.abs(labels - stable), 0.99)))
+
+
+@pytest.mark.parametrize("goal", GOALS)
+def test_a_safe_table_is_within_the_margin_and_claims_no_larger_gain(goal):
+    (objective, measure), rng, safe = GOALS[goal], np.random.default_rng(0), 0
+    for run in range(18):
+        labels, *both = draw(rng, run % 3)
+        weights = rng.uniform(0.5, 2, ROWS) if objective.weight else None
+        table = PairTable(
+            labels=labels,
+            predictions=np.stack(both),
+            confidences=np.full((2, ROWS), np.nan),
+            hashes=rng.integers(2**64, size=ROWS, dtype=np.uint64),
+            weights=weights,
+        )
+        found = compare_table(table, limit(objective, labels, both[0]), MARGIN)
+        old, new = (measure(labels, one, sample_weight=weights) for one in both)
+        high, safe = found.gates[0].high, safe + (found.verdict == "Safe")
+        assert found.verdict != "Safe" or new / old - 1 <= MARGIN, run
+        assert high is None or high >= min(new / old - 1, 0), run
+    assert safe >= 6
+
+
+@pytest.mark.parametrize(("size", "verdict"), [(0, "Safe"), (300, "Inconclusive")])
+def test_a_shadow_is_not_safe_by_limiting_large_errors(tmp_path, size, verdict):
+    labels, stable, candidate = (one[:2400] for one in draw(np.random.default_rng(0), 2))
+    candidate[::1200] += size
+    objective = limit(SQUARED, labels, stable)
+    with open_gate(tmp_path, objective, metric="MeanSquaredError", margin=str(MARGIN)) as live:
+        assert live.judge(labels, stable, candidate) == (verdict, None)
