@@ -16,6 +16,7 @@ from math import ceil, sqrt
 from sys import maxsize
 from typing import NamedTuple
 
+from sluice_core.api.metric import DEFAULT_MAX_BURST
 from sluice_core.types import Arm, ScrapeOffset
 
 from sluice_operator.evidence.prometheus.counters import (
@@ -163,7 +164,7 @@ class Period:
         bounds = (_bound_extra(own, earlier, later, edge) for edge in range(len(own.bad)))
         return ScrapeOffset(
             nearby_bad=tuple(bounds),
-            step_bad=_allow_for_step(own),
+            step_bad=_allow_for_step(stable),
             is_unsteady=_misses_incident(stable, candidate),
         )
 
@@ -172,8 +173,7 @@ class Period:
         ranges = self._list_ranges(end)[:2]
         if self.is_split or not any(self.candidate.count(ranges[1]).bad):
             return _NO_DOUBT
-        stable = list(map(self.stable.count, ranges))
-        return ScrapeOffset(step_bad=() if _is_steady(stable) else _allow_for_step(stable[1]))
+        return ScrapeOffset(step_bad=_allow_for_step(list(map(self.stable.count, ranges))))
 
     def _is_stable_due(self, end: int, newest: int) -> bool:
         """Return whether a scrape of stable that reaches past the end can still arrive."""
@@ -218,13 +218,13 @@ def _read_gains(group: CounterGroup, after: int, until: int) -> Gains:
     return CounterInterval(group, group.last(0, after), scrapes).increase({})
 
 
-def _is_steady(scrapes: Iterable[Counts]) -> bool:
+def _is_steady(scrapes: Iterable[Counts], burst: int = 1) -> bool:
     """Return whether the bad shares differ only by noise, in a test of two proportions."""
     for one, other in combinations(scrapes, 2):
         for bad, other_bad in zip(one.bad, other.bad, strict=True):
             share = min((bad + other_bad) / max(one.total + other.total, 1), 1.0)
             variance = share * (1 - share) * one.total * other.total * (one.total + other.total)
-            if (bad * other.total - other_bad * one.total) ** 2 > _NOISE**2 * variance:
+            if (bad * other.total - other_bad * one.total) ** 2 > _NOISE**2 * burst * variance:
                 return False
     return True
 
@@ -242,12 +242,15 @@ def _is_worse(one: Counts, other: Counts) -> bool:
     return is_higher and not _is_steady((one, other))
 
 
-def _allow_for_step(stable: Counts) -> tuple[int, ...]:
+def _allow_for_step(stable: Sequence[Counts]) -> tuple[int, ...]:
     """Return the extra bad requests of stable that make up for a weight change in an incident.
 
-    The candidate then gets more of its requests during the incident (Simpson's paradox).
+    The candidate then gets more of its requests during the incident (Simpson's paradox). Gates
+    already allow for a change that bursts can explain.
     """
-    return tuple(bad * (_MAX_STEP - 1) for bad in stable.bad)
+    if _is_steady(stable, DEFAULT_MAX_BURST):
+        return ()
+    return tuple(bad * (_MAX_STEP - 1) for bad in stable[1].bad)
 
 
 def _bound_extra(own: Counts, earlier: Counts, later: Counts, edge: int) -> int:
