@@ -26,7 +26,9 @@ _MORE = "To see every gate, add --at NUMBER for one decision, or --verbose for a
 
 def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -> None:
     """Replay every decision, and exit with 1 at the first one that differs."""
-    record = load_attempt(file or target, name, attempt)
+    from sluice.services.history import audit_links  # noqa: PLC0415 - slow to import
+
+    record = audit_links.verify_attempt(file or target, name, attempt)
     for note in record.notes:
         print_line(f"[yellow]{escape(note)}[/]")
     for number in record.mismatched:
@@ -34,7 +36,10 @@ def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -
         print_line(f"[red]decision {number} at {moment} {escape(how)}[/]")
         raise typer.Exit(1)
     noun = "decision" if len(record.replay) == 1 else "decisions"
-    print_line(f"replayed {len(record.replay)} {noun} of attempt {record.attempt}: {ALL_EQUAL}")
+    verb = "replayed" if record.is_replayed else "checked"
+    print_line(f"{verb} {len(record.replay)} {noun} of attempt {record.attempt}: {ALL_EQUAL}")
+    if proof := audit_links.describe_proof(record):
+        print_line(proof)
 
 
 def explain_attempt(

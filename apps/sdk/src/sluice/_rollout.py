@@ -111,7 +111,10 @@ class Rollout:
             at: Selects one decision, by its number or by a time such as `14:03:27` (UTC).
             html: A file to which an HTML report is written.
         """
-        return _explain(self._load(attempt), at, html)
+        from sluice.services.history.source import load_attempt
+
+        record = load_attempt(self._target, self.name, self._await_attempt(attempt))
+        return _explain(record, at, html)
 
     @public
     def replay(self, *, attempt: int | None = None) -> int:
@@ -120,7 +123,9 @@ class Rollout:
         Raises:
             RolloutError: A replayed decision differs from the record.
         """
-        record = self._load(attempt)
+        from sluice.services.history.audit_links import verify_attempt
+
+        record = verify_attempt(self._target, self.name, self._await_attempt(attempt))
         for number in record.mismatched:
             raise RolloutError(_format_mismatch(record, number), code="ReplayMismatch")
         return len(record.replay)
@@ -227,8 +232,7 @@ class Rollout:
 
         return dict(open_rollouts(self._target).find(self.name))
 
-    def _load(self, attempt: int | None) -> "ReplayedAttempt":
-        from sluice.services.history.source import load_attempt
+    def _await_attempt(self, attempt: int | None) -> int:
         from sluice.services.rollouts.waiting import find_attempt, wait_for_record
 
         body = self._read()
@@ -242,7 +246,7 @@ class Rollout:
                     code="AttemptNotFound",
                 )
         wait_for_record(self._target, body, _require_attempt(attempt))
-        return load_attempt(self._target, self.name, attempt)
+        return attempt
 
     @override
     def __repr__(self) -> str:

@@ -434,7 +434,8 @@ spec:
                 type: integer
                 minimum: 0
               journal:
-                description: Compressed observations of each reconcile pass, used by `sluice rollout replay`.
+                description: Compressed observations and results of each reconcile pass, used by `sluice
+                  rollout replay`.
                 type: string
                 maxLength: 393216
               journalSince:
@@ -446,7 +447,8 @@ spec:
                 type: string
                 format: date-time
               journalEnd:
-                description: Digest of the journal's last line, which prevents duplicates.
+                description: Hashes of the journal's last line, which prevent duplicates and reveal a
+                  truncation.
                 type: string
                 maxLength: 128
               pages:

@@ -1,4 +1,4 @@
-"""The journal of a RolloutRun: the observations of each pass, used to replay decisions.
+"""The journal of a RolloutRun: the observations and the result of each pass.
 
 An entry is one line of JSON. Each write appends one compressed block of lines. Entries are similar,
 so a block uses the last line of the previous block as its dictionary. A full journal is rotated to
@@ -8,19 +8,29 @@ so that each can be replayed independently.
 
 import base64
 import binascii
-import hashlib
 import json
 import zlib
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from math import inf
 from typing import Any
 
+from sluice_base.times import format_micro_timestamp
 from sluice_core.api.rolloutrun import MAX_JOURNAL
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Observation
 from sluice_kube.errors import SluiceError
 
+from sluice_operator.controller.journal_chain import (
+    chain_line,
+    compute_link,
+    has_link,
+    read_end,
+    read_previous,
+)
+from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.digest import compute_digest
+from sluice_operator.rollout.recorded_result import result_to_dict
 from sluice_operator.rollout.replay import Entry, entry_from_dict, entry_to_dict
 from sluice_operator.rollout.status import Status
 
@@ -32,6 +42,8 @@ MOST_PAGES = 24
 """The maximum number of pages per attempt. The oldest pages are deleted first."""
 MOST_WAITING = 240
 """The maximum number of buffered entries. A longer API server outage leaves a gap."""
+FIGURES_EVERY = 12
+"""While only the evidence changes, one in this many passes stores its figures: one a minute."""
 _LEVEL = 6
 _ALONE, _GOES_ON, _BETWEEN = "=", "+", "."
 """Block prefixes (without and with the previous line as dictionary), and the block separator."""
@@ -50,6 +62,8 @@ class JournalEntry:
     text: bytes
     begins: bool = False
     """Whether the entry has the complete spec and status, so that it can start a journal."""
+    digest: str = ""
+    """Identifies the entry, whatever it is chained to. Timestamps are not unique."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,11 +75,27 @@ class JournalEncoder:
     spec: Spec | None = None
     is_full: bool = False
     """Whether the current journal is full, as last known to this process."""
+    has_gap: bool = False
+    stored: Status | None = None
+    """The last status whose evidence was stored."""
+    quiet_passes: int = 0
+    """The passes since the last one that stored its figures."""
 
     def line(
-        self, spec: Spec, before: Status, seen: Observation, after: Status, at: str
+        self,
+        spec: Spec,
+        before: Status,
+        seen: Observation,
+        decision: Decision,
+        shown: Mapping[str, Any] | None,
+        describe: Callable[[bool], Mapping[str, Any]],
     ) -> JournalEntry:
-        """Encode one pass, omitting the status and spec if the previous entry implies them."""
+        """Encode one pass, omitting the status and spec if the previous entry implies them.
+
+        `shown` is the pass's entry in `status.decisions`, if it has changed the rollout.
+        `describe` returns the figures, and its argument says whether they must be complete.
+        """
+        after = decision.status
         is_new_attempt = self.status is None or self.status.attempt != after.attempt
         follows = before is self.status and not is_new_attempt and not self.is_full
         known = follows and (spec is self.spec or spec == self.spec)
@@ -75,24 +105,49 @@ class JournalEncoder:
             seen,
             compute_digest(after)[:DIGEST_DIGITS],
         )
-        self.status, self.spec, self.is_full = after, spec, False
-        text = json.dumps(plain, separators=(",", ":")).encode()
-        return JournalEntry(attempt=after.attempt, at=at, text=text, begins=not follows)
+        is_complete = shown is not None or not follows
+        self.stored = self.stored if follows else before
+        self.quiet_passes = 0 if is_complete else (self.quiet_passes + 1) % FIGURES_EVERY
+        stored = self.stored if is_complete else None
+        result = result_to_dict(before, decision, stored, has_figures=not self.quiet_passes)
+        if not self.quiet_passes:
+            result["figures"] = describe(is_complete)
+        result |= {"shown": shown} if shown else {}
+        result |= {"followsGap": True} if self.has_gap else {}
+        self.stored = after if is_complete else self.stored
+        self.status, self.spec, self.is_full, self.has_gap = after, spec, False, False
+        text = json.dumps(plain | {"result": result}, separators=(",", ":")).encode()
+        return JournalEntry(
+            attempt=after.attempt,
+            at=format_micro_timestamp(seen.now),
+            text=text,
+            begins=not follows,
+            digest=compute_link(text)[:DIGEST_DIGITS],
+        )
 
     def reset(self) -> None:
         """Make the next entry self-contained, because earlier entries were lost."""
-        self.status = self.spec = None
+        self.status, self.spec, self.has_gap = None, None, True
 
 
-def entry_digest(line: JournalEntry) -> str:
-    """Return a digest that identifies an entry. Timestamps are not unique."""
-    return hashlib.sha256(line.text).hexdigest()[:DIGEST_DIGITS]
+def format_end(line: JournalEntry) -> str:
+    """Return `status.journalEnd` of a journal that ends with a chained entry."""
+    return f"{line.digest}.{compute_link(line.text)}"
 
 
-def entries_after(lines: Sequence[JournalEntry], last: str) -> list[JournalEntry]:
-    """Return the entries after the digest `last`. A write without a response may have succeeded."""
-    marks = [entry_digest(line) for line in lines]
+def entries_after(lines: Sequence[JournalEntry], end: str) -> list[JournalEntry]:
+    """Return the entries that a journal lacks. A write without a response may have succeeded."""
+    marks, last = [line.digest for line in lines], end.partition(".")[0]
     return list(lines[marks.index(last) + 1 :] if last in marks else lines)
+
+
+def chain_entries(lines: Iterable[JournalEntry], end: str) -> Iterator[JournalEntry]:
+    """Yield the entries as they continue a journal with this `status.journalEnd`."""
+    previous = read_end(end)
+    for line in lines:
+        text = chain_line(line.text, previous)
+        previous = compute_link(text)
+        yield replace(line, text=text)
 
 
 def is_full(journal: str) -> bool:
@@ -153,15 +208,18 @@ def decompress(journal: str) -> Iterator[bytes]:
 
 
 def _unpacked(block: str, dictionary: bytes, number: int) -> list[bytes]:
+    goes_on = block.startswith(_GOES_ON)
+    opener = zlib.decompressobj(zdict=dictionary) if goes_on else zlib.decompressobj()
     try:
-        packed = base64.b64decode(block[1:], validate=True)
-        goes_on = block.startswith(_GOES_ON)
-        opener = zlib.decompressobj(zdict=dictionary) if goes_on else zlib.decompressobj()
-        return (opener.decompress(packed) + opener.flush()).split(b"\n")
+        text = opener.decompress(base64.b64decode(block[1:], validate=True))
+        problem = "" if opener.eof else "it is truncated"
     except (zlib.error, binascii.Error) as error:
+        problem = str(error)
+    if problem:
         raise JournalError(
-            f"block {number} of the journal is corrupt ({error})", code="DamagedJournalBlock"
-        ) from error
+            f"block {number} of the journal is corrupt ({problem})", code="DamagedJournalBlock"
+        )
+    return text.split(b"\n")
 
 
 def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
@@ -170,19 +228,54 @@ def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
     Raises:
         JournalError: A journal is damaged or an entry cannot be parsed.
     """
-    pages = [run for run in runs if run.get("spec", {}).get("page")]
     whole = [run for run in runs if not run.get("spec", {}).get("page")]
-    for run in (*sorted(pages, key=lambda page: page["spec"]["page"]), *whole):
-        name = run.get("metadata", {}).get("name", "")
-        for number, line in enumerate(_lines_of(run, name), start=1):
-            try:
-                yield entry_from_dict(json.loads(line))
-            except (ValueError, KeyError, TypeError) as error:
-                raise JournalError(
-                    f"{name}: cannot read journal entry {number} ({type(error).__name__}); a newer"
-                    " version of Sluice may have written it",
-                    code="UnreadableJournalEntry",
-                ) from error
+    status = (whole[0].get("status") or {}) if whole else {}
+    # A page that the RolloutRun does not list yet is from an interrupted write, and repeats lines.
+    last = max((one["number"] for one in status.get("pages", ())), default=0) if whole else inf
+    pages = [run for run in runs if 0 < run.get("spec", {}).get("page", 0) <= last]
+    ordered = (*sorted(pages, key=lambda page: page["spec"]["page"]), *whole)
+    lines = [
+        (f"{name}: cannot read journal entry {number}", line)
+        for run in ordered
+        for name in (run.get("metadata", {}).get("name", ""),)
+        for number, line in enumerate(_lines_of(run, name), start=1)
+    ]
+    is_start = ordered[0]["spec"]["page"] == 1 if pages else not last
+    end = read_end(status["journalEnd"]) if "journalEnd" in status else None
+    entries = parse_lines([line for _, line in lines], is_start=is_start, end=end)
+    for problem, _ in lines:
+        try:
+            yield next(entries)
+        except (ValueError, KeyError, TypeError, AttributeError) as error:
+            raise JournalError(
+                f"{problem} ({type(error).__name__}); a newer version of Sluice may have written"
+                " it",
+                code="UnreadableJournalEntry",
+            ) from error
+
+
+def parse_lines(
+    lines: Sequence[bytes], *, is_start: bool = False, end: str | None = None
+) -> Iterator[Entry]:
+    """Yield the entries of consecutive lines, and mark those at which the chain is broken.
+
+    Args:
+        lines: Lines of one attempt.
+        is_start: Whether the attempt has no earlier lines.
+        end: The link of the last line, if it is known.
+
+    Raises:
+        ValueError: An entry is invalid. `KeyError` and `TypeError` are possible too.
+    """
+    links = (*map(read_previous, lines[1:]), end)
+    for number, (line, link) in enumerate(zip(lines, links, strict=False), start=1):
+        damage = ""
+        if number == 1 and is_start and read_previous(line):
+            damage = "the journal's entries before it were removed or moved"
+        elif not has_link(line, link):
+            later = "removed" if number == len(lines) else "removed or moved"
+            damage = f"its journal entry was edited, or the entries after it were {later}"
+        yield replace(entry_from_dict(json.loads(line)), link=compute_link(line), damage=damage)
 
 
 def _lines_of(run: Mapping[str, Any], name: str) -> Iterator[bytes]:

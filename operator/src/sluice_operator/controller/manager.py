@@ -197,6 +197,7 @@ class Operator:
         self.reconciler = Reconciler(dependencies, intervals)
         identity = self.settings.identity
         self.recorder = RunRecorder(fenced_record, self.store, self.reconciler.state, identity)
+        self.recorder.audit = audit.observe_run
         self.stage_signer = StageSigner(
             cluster=fenced_record,
             store=self.store,

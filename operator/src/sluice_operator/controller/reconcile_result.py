@@ -17,6 +17,7 @@ from sluice_core.types import Event, GateQuery, Observation
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Object, name_of
 
+from sluice_operator.controller.figures import compute_figures
 from sluice_operator.controller.journal import MOST_WAITING
 from sluice_operator.controller.model_names import add_model_names, name_models
 from sluice_operator.controller.pending_actions import parse_action
@@ -177,17 +178,23 @@ def _name_event_model(event: Event, result: ReconcileResult) -> Event:
     return replace(event, reason=reason, message=text)
 
 
-def journal_entry(state: DeploymentState, result: ReconcileResult) -> PendingWrites:
-    """Return the journal entry of a pass, or nothing if the pass changed nothing."""
+def journal_entry(
+    state: DeploymentState, result: ReconcileResult, writes: PendingWrites
+) -> PendingWrites:
+    """Return the journal entry of a pass with these writes, or nothing if it changed nothing."""
     if result.after.attempt == 0 or (result.before == result.after and not result.decision.events):
         return PendingWrites()
     if state.buffer.journal_length >= MOST_WAITING:
         state.buffer.drop_journal()
         state.encoder.reset()
-    at = format_micro_timestamp(result.seen.now)
-    return PendingWrites(
-        journal=[state.encoder.line(result.spec, result.before, result.seen, result.after, at)]
-    )
+    shown = writes.decisions[-1][1] if writes.decisions else None
+    inputs = result.spec, result.before, result.seen
+
+    def describe(is_complete: bool) -> Plain:
+        return compute_figures(*inputs, result.after, is_complete=is_complete)
+
+    line = state.encoder.line(*inputs, result.decision, shown, describe)
+    return PendingWrites(journal=[line])
 
 
 def _outcome_to_dict(ended: Attempt, result: ReconcileResult) -> Plain:

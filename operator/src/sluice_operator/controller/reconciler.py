@@ -572,13 +572,12 @@ def _queue_records(memory: ObjectMemory, audit: AuditWriter) -> None:
     state, done = memory.state, memory.result
     writes = pending_writes(done)
     state.answered |= {action["metadata"]["uid"] for action, _ in writes.actions}
-    state.buffer.note(writes)
+    state.buffer.note(replace(writes, journal=journal_entry(state, done, writes).journal))
     has_evidence = bool(done.after.gates or done.after.follow_up)
     state.buffer.note(PendingWrites(checkpoint=memory.is_due and has_evidence))
     warnings = build_scaling_events(state.limit, done.seen.serving, done.seen.now)
     state.limit = done.seen.serving.limit
     state.buffer.note(PendingWrites(events=list(warnings)))
-    state.buffer.note(journal_entry(state, done))
     orphaned = orphaned_actions(state, done)
     state.buffer.note(orphaned)
     audit.observe(memory.body, state, actions=(*orphaned.actions, *writes.actions))

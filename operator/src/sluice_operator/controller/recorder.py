@@ -41,10 +41,11 @@ from sluice_operator.controller.desired_spec import uses_templates
 from sluice_operator.controller.journal import (
     MOST_PAGES,
     JournalEntry,
+    chain_entries,
     compress,
     entries_after,
-    entry_digest,
     fits,
+    format_end,
     is_full,
     split_at_limit,
 )
@@ -90,6 +91,7 @@ class RunRecorder:
     ) -> None:
         """Without `announce`, events are created as objects that `kubectl describe` shows."""
         self.on_run: RunListener = ignore_run
+        self.audit: RunListener = ignore_run
         self._announce = announce
         self._cluster = cluster
         self._store = store
@@ -154,7 +156,7 @@ class RunRecorder:
         lines = [line for line in writes.journal if line.attempt == attempt]
         lines = entries_after(lines, shown.get("journalEnd", ""))
         last_line, state.last_line = state.last_line if attempt in state.runs else b"", b""
-        lines = _select_writable(state, shown.get("journal", ""), lines, last_line)
+        lines = _select_writable(state, shown, lines, last_line)
         try:
             shown = self._append_journal(run, shown, lines, last_line) if lines else shown
             written = self._cluster.replace_status(ROLLOUT_RUN, {**run, "status": shown})
@@ -166,6 +168,7 @@ class RunRecorder:
         state.encoder.is_full = is_full(shown.get("journal", ""))
         state.has_journal_gap &= not lines
         self.on_run(run, written)
+        self.audit(run, written)
 
     def _append_journal(
         self, run: Object, shown: Plain, lines: Sequence[JournalEntry], last_line: bytes
@@ -184,7 +187,7 @@ class RunRecorder:
             "journal": journal,
             "journalSince": since,
             "journalUntil": lines[-1].at,
-            "journalEnd": entry_digest(lines[-1]),
+            "journalEnd": format_end(lines[-1]),
         }
 
     def _rotate_journal(self, run: Object, shown: Plain, journal: str) -> Plain:
@@ -262,11 +265,12 @@ def _left_out(key: Key, what: str) -> Iterator[None]:
 
 
 def _select_writable(
-    state: DeploymentState, journal: str, lines: Sequence[JournalEntry], last_line: bytes
+    state: DeploymentState, shown: Plain, lines: Sequence[JournalEntry], last_line: bytes
 ) -> list[JournalEntry]:
     """Leave a gap in a journal that would be too long, so that the rest of the record is saved."""
-    kept = list(dropwhile(lambda line: state.has_journal_gap and not line.begins, lines))
-    if not fits(journal, kept, last_line):
+    usable = dropwhile(lambda line: state.has_journal_gap and not line.begins, lines)
+    kept = list(chain_entries(usable, shown.get("journalEnd", "")))
+    if not fits(shown.get("journal", ""), kept, last_line):
         _log.warning(
             "%s: the gates' evidence is too large for the journal, so a replay will have a gap;"
             " use fewer segment columns",

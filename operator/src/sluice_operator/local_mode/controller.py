@@ -155,7 +155,7 @@ class Controller:
         self._recorder = RunRecorder(
             home.objects, store, self._reconciler.state, announce=self._announce
         )
-        self._recorder.on_run = on_run
+        self._recorder.on_run, self._recorder.audit = on_run, self.audit.observe_run
         self._stage_signer = StageSigner(
             cluster=home.objects,
             store=store,

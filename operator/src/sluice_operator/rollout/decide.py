@@ -1,7 +1,6 @@
 """The rollout algorithm: `RULES` run in order, and the first result that is permitted decides."""
 
-from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
 from sluice_core.api.defaults import apply_defaults
@@ -102,6 +101,8 @@ class Decision:
     events: tuple[Event, ...] = ()
     requeue_after: timedelta | None = None
     """Delay until the next reconcile pass. None when the deployment is idle."""
+    rule: tuple[str, str] = field(default=("", ""), compare=False)
+    """The name of the rule that decided, and the sentence that describes it."""
 
     @property
     def routing(self) -> DesiredTraffic:
@@ -129,14 +130,13 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
         status=_set_epoch(status, remember_identities(after, seen.serving)),
         events=result.events,
         requeue_after=_find_requeue_delay(status, result.status),
+        rule=_describe_rule(result),
     )
 
 
-def find_rule(spec: Spec, status: Status, seen: Observation) -> Callable[..., object]:
-    """Return the rule that decides a pass."""
-    rule = _run_rules(use_baseline(apply_defaults(spec), status.stable), status, seen).rule
-    assert rule is not None
-    return rule
+def _describe_rule(result: RuleResult) -> tuple[str, str]:
+    assert result.rule is not None
+    return result.rule.__name__, (result.rule.__doc__ or "").partition("\n")[0]
 
 
 def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:

@@ -31,7 +31,7 @@ _NO_LOG_WEALTH: dict[str, Any] = {
     for name in ("harm", "safe", "below", "bets", "layers", "safe_layers")
 }
 
-_STATUS: TypeAdapter[Status] = TypeAdapter(Status)
+STATUS_ADAPTER: TypeAdapter[Status] = TypeAdapter(Status)
 
 
 def _fields(names: str, **nested: Any) -> dict[str, Any]:
@@ -167,7 +167,7 @@ def _list_codes(status: Status) -> dict[str, Any]:
 
 
 def _hash(status: Status, codes: dict[str, Any]) -> str:
-    values = _STATUS.dump_json(status, include=_FIELDS_V2)
+    values = STATUS_ADAPTER.dump_json(status, include=_FIELDS_V2)
     return hashlib.sha256(values + json.dumps(codes, sort_keys=True).encode()).hexdigest()
 
 
@@ -183,4 +183,4 @@ def compute_digest_v2(status: Status) -> str:
 
 def compute_digest_v1(status: Status) -> str:
     """Return the digest of version 1, which covers texts instead of codes."""
-    return hashlib.sha256(_STATUS.dump_json(status, include=_FIELDS_V1)).hexdigest()
+    return hashlib.sha256(STATUS_ADAPTER.dump_json(status, include=_FIELDS_V1)).hexdigest()

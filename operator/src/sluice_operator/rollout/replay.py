@@ -1,4 +1,7 @@
-"""Replay recorded observations and check that they lead to the recorded decisions."""
+"""Replay recorded observations and check that they lead to the recorded decisions.
+
+A pass that other rules decided is read from its recorded result instead.
+"""
 
 import json
 from collections.abc import Iterable, Iterator
@@ -8,25 +11,30 @@ from typing import Any
 from pydantic import TypeAdapter
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, get_code, message_to_dict
-from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES
+from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, PROOF_RULES
 from sluice_core.types import Observation
 
 from sluice_operator.rollout.decide import Decision, decide
 from sluice_operator.rollout.digest import (
     DIGEST_VERSION,
     FIRST_PORTABLE_VERSION,
+    STATUS_ADAPTER,
     compute_digest,
     compute_digest_v1,
     compute_digest_v2,
     make_portable,
 )
 from sluice_operator.rollout.legacy.frozen_texts import WORDINGS, Wording
+from sluice_operator.rollout.recorded_result import (
+    EVIDENCE_FIELDS,
+    RecordedResult,
+    result_from_dict,
+)
 from sluice_operator.rollout.status import Status, list_texts, map_texts
 from sluice_operator.rollout.timers import shift_times
 
 _SEEN: TypeAdapter[Observation] = TypeAdapter(Observation)
 _DECISION: TypeAdapter[Decision] = TypeAdapter(Decision)
-_STATUS: TypeAdapter[Status] = TypeAdapter(Status)
 _DIGESTS_OF_CODES = {2: compute_digest_v2, 3: compute_digest}
 
 
@@ -44,6 +52,12 @@ class Entry:
     version: int = DIGEST_VERSION
     """Version of the digest."""
     error: str = ""
+    result: RecordedResult | None = None
+    """What the pass decided, if the current rules cannot replay it."""
+    link: str = ""
+    """The hash of the entry's line."""
+    damage: str = ""
+    """How the chain of the journal's lines is broken at this entry."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -60,6 +74,12 @@ class ReplayedDecision:
     """Whether the pass started from a different status than the last result: passes are missing."""
     version: int = DIGEST_VERSION
     """Version of the recorded digest."""
+    recorded: RecordedResult | None = None
+    """Present if the decision was read instead of replayed. The evidence in the statuses is then
+    that of the last change to the rollout, and the figures are the last ones that were stored."""
+    link: str = ""
+    damage: str = ""
+    """See `Entry` for both."""
 
     @property
     def depends_on_processor(self) -> bool:
@@ -79,14 +99,14 @@ def status_from_json(text: str) -> Status:
     Raises:
         ValueError: The text is not a status.
     """
-    return _add_codes(_STATUS.validate_json(text), json.loads(text))
+    return _add_codes(STATUS_ADAPTER.validate_json(text), json.loads(text))
 
 
 def _status_to_dict(status: Status) -> Any:
     """Serialize a status. Texts stay strings for earlier versions, with codes in another field."""
     texts = list_texts(status)
     codes = {path: message_to_dict(text) for path, text in texts if isinstance(text, Message)}
-    return json.loads(_STATUS.dump_json(status)) | ({"codes": codes} if codes else {})
+    return json.loads(STATUS_ADAPTER.dump_json(status)) | ({"codes": codes} if codes else {})
 
 
 def _add_codes(status: Status, plain: Any) -> Status:
@@ -150,16 +170,18 @@ def entry_from_dict(plain: Any) -> Entry:
         ValueError: A field has an invalid value.
     """
     digest, version = plain["digest"], plain.get("version", 1)
-    if version not in {1, *_DIGESTS_OF_CODES}:
+    is_read = "result" in plain and PROOF_RULES <= plain["seen"]["rules"] != CURRENT_RULES
+    if not is_read and version not in {1, *_DIGESTS_OF_CODES}:
         raise ValueError(f"version: unknown digest version {version!r}")
-    before = _STATUS.validate_python(plain["before"]) if "before" in plain else None
+    before = STATUS_ADAPTER.validate_python(plain["before"]) if "before" in plain else None
     return Entry(
         before=before and _add_codes(before, plain["before"]),
         spec=Spec.model_validate(plain["spec"]) if "spec" in plain else None,
-        seen=observation_from_dict(plain["seen"]),
+        seen=(_SEEN.validate_python if is_read else observation_from_dict)(plain["seen"]),
         digest=digest,
         version=version,
         error=plain.get("error", ""),
+        result=result_from_dict(plain["result"]) if is_read else None,
     )
 
 
@@ -171,24 +193,41 @@ def replay_entries(entries: Iterable[Entry]) -> Iterator[ReplayedDecision]:
     """
     status: Status | None = None
     spec: Spec | None = None
+    result: RecordedResult | None = None
     for entry in entries:
-        resumed = bool(status and entry.before and not _is_same(entry.before, status))
+        resumed = status is not None and _follows_gap(entry, status, was_read=result is not None)
         status, spec = entry.before or status, entry.spec or spec
         if status is None or spec is None:
             continue
-        before = status
-        decision = decide(spec, before, entry.seen)
-        recorded = _find_recorded_status(entry, decision.status)
+        before, result = status, entry.result and _keep_figures(entry.result, result)
+        decision = result.apply(before) if result else decide(spec, before, entry.seen)
+        recorded = decision.status if result else _find_recorded_status(entry, decision.status)
         status = recorded or decision.status
         yield ReplayedDecision(
             spec=spec,
             before=before,
             seen=entry.seen,
             decision=replace(decision, status=status),
-            equal=recorded is not None,
+            equal=recorded is not None and not entry.damage,
             resumed=resumed,
             version=entry.version,
+            recorded=result,
+            link=entry.link,
+            damage=entry.damage,
         )
+
+
+def _keep_figures(result: RecordedResult, last: RecordedResult | None) -> RecordedResult:
+    return replace(result, figures={**last.figures, **result.figures}) if last else result
+
+
+def _follows_gap(entry: Entry, last: Status, *, was_read: bool) -> bool:
+    """Return whether passes are missing. A status that was read has outdated evidence."""
+    if (before := entry.before) is None:
+        return False
+    if was_read:
+        before = replace(before, **{name: getattr(last, name) for name in EVIDENCE_FIELDS})
+    return bool(entry.result and entry.result.follows_gap) or not _is_same(before, last)
 
 
 def _find_recorded_status(entry: Entry, status: Status) -> Status | None:

@@ -127,7 +127,8 @@ def run_story(folder, monkeypatch, kill_at: int) -> tuple[AuditedLaptop, int]:
 @pytest.mark.integration
 def test_each_event_is_there_once_after_a_kill_at_any_write(tmp_path, monkeypatch):
     def summarize(laptop):
-        others = [one for one in laptop.read_log() if one.kind != AuditKind.TRAFFIC]
+        varying = {AuditKind.TRAFFIC, AuditKind.RECORD}  # a kill also changes the journal
+        others = [one for one in laptop.read_log() if one.kind not in varying]
         epochs = [one.data["epoch"] for one in laptop.read_log(AuditKind.TRAFFIC)]
         assert list(dict.fromkeys(epochs)) == list(range(1, laptop.status.epoch + 1))
         assert len(epochs) == laptop.status.epoch + 1  # the first model loads and serves in one

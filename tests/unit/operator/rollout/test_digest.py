@@ -72,8 +72,9 @@ def decide_recorded_passes():
 
 def record(encoder, plan, before, seen):
     """Decide one pass, and return its journal entry and the status."""
-    after = decide(plan, before, seen).status
-    return entry_from_dict(json.loads(encoder.line(plan, before, seen, after, "").text)), after
+    decision = decide(plan, before, seen)
+    line = encoder.line(plan, before, seen, decision, None, lambda _is_complete: {})
+    return entry_from_dict(json.loads(line.text)), decision.status
 
 
 def reword_everything(monkeypatch):
@@ -219,7 +220,7 @@ def test_a_new_status_field_changes_no_digest(monkeypatch):
         added: int = 0
 
     before = compute_digest(Status(deployment="a")), compute_digest_v1(Status(deployment="a"))
-    monkeypatch.setattr(digest, "_STATUS", TypeAdapter(LaterStatus))
+    monkeypatch.setattr(digest, "STATUS_ADAPTER", TypeAdapter(LaterStatus))
     later = LaterStatus(deployment="a", added=7)
     assert (compute_digest(later), compute_digest_v1(later)) == before
 

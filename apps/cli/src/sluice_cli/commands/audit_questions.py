@@ -25,6 +25,7 @@ _MODEL = "models:/NAME/VERSION, a revision, or a digest or its first 8 digits"
 _KINDS = (
     *("training", "registration", "deployment", "approval", "clearance", "action", "verdict"),
     *(
+        "record",
         "traffic",
         "features",
         "backtest",

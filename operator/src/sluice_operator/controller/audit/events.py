@@ -27,6 +27,7 @@ from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, derive_event_id
 
 from sluice_operator.controller.clearance import Governed
+from sluice_operator.controller.journal_chain import read_end
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, Status
 
@@ -180,6 +181,26 @@ def build_verdict_event(
             "peakWeight": ended.peak_weight,
             "gates": [{key: one[key] for key in _GATE_FIELDS if key in one} for one in gates],
         },
+    )
+
+
+def build_record_event(before: Object, after: Object) -> AuditEvent | None:
+    """Return the link of a journal that has filled a page, or whose attempt has paused or ended."""
+    old, new = before.get("status") or {}, after["status"]
+    last = new.get("decisions", [])[-1:]
+    is_at_rest = new.get("outcome") or any(one.get("phase") == "Paused" for one in last)
+    has_decided = last != old.get("decisions", [])[-1:]
+    is_due = new.get("pages") != old.get("pages") or (is_at_rest and has_decided)
+    if not is_due or new.get("journalEnd") == old.get("journalEnd"):
+        return None
+    spec, link = after["spec"], read_end(new["journalEnd"])
+    return AuditEvent(
+        id=derive_event_id(link),
+        time=datetime.fromisoformat(new["journalUntil"]),
+        kind=AuditKind.RECORD,
+        actor=OPERATOR,
+        deployment=spec["deployment"],
+        data={"attempt": spec["attempt"], "link": link},
     )
 
 

@@ -196,6 +196,11 @@ class AuditWriter:
             if changes:
                 self._add(namespace, changes)
 
+    def observe_run(self, before: Object, after: Object) -> None:
+        """Queue the link of a RolloutRun's journal, if a write has completed a part of it."""
+        if self._sources and (event := events.build_record_event(before, after)):
+            self._add(namespace_of(after), [event])
+
     def forget(self, key: Key) -> None:
         """Record that a deployment is gone, in case it was removed without its finalizer."""
         with self._lock:

@@ -250,13 +250,13 @@ class RunStatus(StatusModel):
     omitted: Annotated[int, Field(ge=0)] = 0
     """Number of decisions omitted from the middle to limit the object size."""
     journal: Annotated[str, Field(max_length=MAX_JOURNAL)] = ""
-    """Compressed observations of each reconcile pass, used by `sluice rollout replay`."""
+    """Compressed observations and results of each reconcile pass, used by `sluice rollout replay`."""
     journal_since: Instant | None = None
     """Time of the journal's first pass."""
     journal_until: Instant | None = None
     """Time of the journal's last pass."""
     journal_end: Word = ""
-    """Digest of the journal's last line, which prevents duplicates."""
+    """Hashes of the journal's last line, which reveal duplicates and truncation."""
     pages: tuple[JournalPage, ...] = Field(default=(), max_length=64)
     """Earlier journal pages, oldest first. A long record drops its oldest pages."""
     promotion: PromotionRecord | None = None

@@ -21,6 +21,8 @@ class AuditKind(StrEnum):
     """Which requirements of its policy a model meets."""
     ACTION = "action"
     VERDICT = "verdict"
+    RECORD = "record"
+    """A hash that covers the journal of a rollout attempt up to this time."""
     TRAFFIC = "traffic"
     """Which revisions serve from this time on."""
     FEATURES = "features"

@@ -268,6 +268,7 @@ _SUMMARIES: Final[Mapping[str, Callable[[Data, str], str]]] = {
     AuditKind.VERDICT: lambda d, _: (
         f"attempt {d['attempt']}: {d['model']} {d['outcome']}: {d['cause']}"
     ),
+    AuditKind.RECORD: lambda d, _: f"attempt {d['attempt']}: its record has the hash {d['link']}",
     AuditKind.TRAINING: lambda d, digest: (
         f"{d['name']} {digest}{'' if d['accepted'] else ' (refused)'}"
     ),

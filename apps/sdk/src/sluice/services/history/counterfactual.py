@@ -242,6 +242,8 @@ def _rollout_state(status: Status) -> tuple[object, ...]:
 
 def find_counterfactuals(replayed: ReplayedDecision) -> Iterator[str]:
     """Describe the changes to a single count that would have changed the pass's decision."""
+    if replayed.recorded is not None:  # only the rules that decided it can tell
+        return
     gates = {gate.name: gate for gate in replayed.spec.gates}
     for window in replayed.seen.windows:
         state = replayed.decision.status.gates.get(window.gate)

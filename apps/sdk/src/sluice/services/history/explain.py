@@ -1,11 +1,10 @@
 """Explains the decisions of one attempt, as text and as JSON."""
 
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import asdict, dataclass, replace
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.metric import GateRole
 from sluice_core.api.v1alpha1 import Gate
 from sluice_core.errors import SpecError
@@ -13,22 +12,11 @@ from sluice_core.message import get_code
 from sluice_core.phase import LOG_WORDS
 from sluice_core.tally import Tally
 from sluice_core.text import escape_controls, format_count
-from sluice_core.types import GateQuery, KpiSums, Pairs, Verdict, Window
-from sluice_judge.bursts import find_burst_size
-from sluice_judge.evidence import Evidence
+from sluice_core.types import KpiSums, Pairs, Verdict, Window
 from sluice_judge.pairs import table
-from sluice_judge.segment_findings import format_figures, format_limit, list_findings
-from sluice_judge.segments import get_overall_test, list_columns
-from sluice_judge.verdict import estimate_effect, find_warning
-from sluice_operator.controller.status import segments_to_dict
-from sluice_operator.rollout.concerns import get_concern
-from sluice_operator.rollout.decide import find_rule
-from sluice_operator.rollout.gates import with_baseline
-from sluice_operator.rollout.queries import build_queries
+from sluice_operator.controller.figures import describe_gates
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.rules import NAMES_IN_JSON
-from sluice_operator.rollout.status import GateState
-from sluice_operator.rollout.users import explain_gate
 
 from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
 from sluice.services.history.outcome import find_outcome
@@ -108,8 +96,7 @@ def decisions_to_dict(
 
 def explain_decision(record: ReplayedAttempt, decision: NumberedDecision) -> dict[str, Any]:
     """Return one decision with its rule, its gates and what would have changed it."""
-    replayed, rule = decision.replayed, find_deciding_rule(decision.replayed)
-    status = replayed.decision.status
+    replayed, status = decision.replayed, decision.replayed.decision.status
     return {
         "number": decision.number,
         "at": replayed.seen.now.isoformat(),
@@ -125,89 +112,51 @@ def explain_decision(record: ReplayedAttempt, decision: NumberedDecision) -> dic
         "step": status.step,
         "weight": None if status.is_external else status.live_weight,
         "mirror": None if status.is_external else status.mirror,
-        "rule": asdict(rule),
-        "gates": [_gate_to_dict(record, *asked) for asked in list_questions(replayed)],
+        "rule": _rule_to_dict(replayed),
+        "gates": [_gate_to_dict(record, replayed, *one) for one in list_gates(replayed)],
         "otherwise": list(find_counterfactuals(replayed)),
     }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DecidingRule:
-    """The rule that decided."""
-
-    name: str
-    """The stable, machine-readable name from the first release."""
-    title: str
-    sentence: str
+def _rule_to_dict(replayed: ReplayedDecision) -> dict[str, str]:
+    """Return the rule that decided. Its `name` is that of the first release."""
+    name, sentence = replayed.decision.rule
+    title = name.replace("_", " ")
+    return {"name": NAMES_IN_JSON.get(name, name), "title": title, "sentence": sentence}
 
 
-def find_deciding_rule(replayed: ReplayedDecision) -> DecidingRule:
-    """Return the first rule that returns a decision."""
-    rule = find_rule(replayed.spec, replayed.before, replayed.seen)
-    name = rule.__name__
-    return DecidingRule(
-        name=NAMES_IN_JSON.get(name, name),
-        title=name.replace("_", " "),
-        sentence=(rule.__doc__ or "").partition("\n")[0],
-    )
-
-
-def list_questions(
-    replayed: ReplayedDecision,
-) -> Iterator[tuple[ReplayedDecision, Gate, GateQuery, Window]]:
-    """Yield each gate that was evaluated in a pass, with its query and window."""
-    before = replace(
-        replayed.before, objective=replayed.before.get_objective(replayed.seen.comparison)
-    )
-    queries = build_queries(apply_defaults(replayed.spec), before)
-    questions = {one.gate: one for one in queries if one.gate in replayed.decision.status.gates}
-    for window in replayed.seen.windows:
-        gate = next((gate for gate in replayed.spec.gates if gate.name == window.gate), None)
-        if gate is not None and window.gate in questions:
-            yield replayed, gate, questions[window.gate], window
+def list_gates(replayed: ReplayedDecision) -> Iterator[tuple[Gate, Window, Mapping[str, Any]]]:
+    """Yield each gate that was evaluated in a pass, with its window and its figures."""
+    spec, seen, status = replayed.spec, replayed.seen, replayed.decision.status
+    figures = replayed.recorded and replayed.recorded.figures
+    found = figures["gates"] if figures else describe_gates(spec, replayed.before, seen, status)
+    earlier = {"asOf": figures["at"]} if figures and figures["at"] != seen.now.isoformat() else {}
+    gates = {gate.name: gate for gate in spec.gates if gate.name in found.keys() & status.gates}
+    for window in (one for one in seen.windows if one.gate in gates):
+        yield gates[window.gate], window, found[window.gate] | earlier
 
 
 def _gate_to_dict(
     record: ReplayedAttempt,
     replayed: ReplayedDecision,
     gate: Gate,
-    question: GateQuery,
     window: Window,
+    figures: Mapping[str, Any],
 ) -> dict[str, Any]:
-    state = with_baseline(gate.name, replayed.decision.status.gates[gate.name])
-    basis, state = {"fromBacktest": True} if state.rests_on_backtest else {}, state.deciding
-    evidence, effect = state.evidence, estimate_effect(state.test, state.evidence)
     return {
         "name": gate.name,
-        "asked": format_question(gate, question),
+        "asked": _format_question(gate, figures["candidate"]),
         "harmIf": describe_harm(gate),
-        "safeIf": describe_goal(gate, state),
+        "safeIf": describe_goal(gate, replayed.decision.status.gates[gate.name].deciding),
         "source": record.sources.get(gate.name, ""),
         "window": format_counts(window),
-        "found": explain_gate(state),
-        "byUser": state.by_user,
-        "burstSize": find_burst_size(evidence.bursts),
-        "warningCode": get_code(find_warning(state.test, evidence)),
-        "estimate": effect.est,
-        "lower": effect.lo,
-        "upper": effect.hi,
-        "eHarm": evidence.e_harm,
-        "eHarmNeeded": 1 / get_overall_test(state.test, evidence).alpha_harm,
-        "eSafe": evidence.e_safe,
-        "eSafeNeeded": 1 / state.test.alpha_safe,
-        **basis,
-        "verdict": evidence.verdict.value,
-        **({"concern": concern.value} if (concern := get_concern(gate, state)) else {}),
-        **segments_to_dict(state),
-        **({"bySegment": lines} if (lines := format_segments(state)) else {}),
-        "error": state.error,
-        "errorCode": get_code(state.error),
+        **{key: one for key, one in figures.items() if key not in {"candidate", "hasColumns"}},
     }
 
 
-def format_question(gate: Gate, question: GateQuery) -> str:
+def _format_question(gate: Gate, candidate: str) -> str:
     """Return both hypotheses of a gate."""
-    return f"{gate.metric} of {question.candidate}: {describe_verdicts(gate)}"
+    return f"{gate.metric} of {candidate}: {describe_verdicts(gate)}"
 
 
 def format_outcome(record: ReplayedAttempt) -> str:
@@ -228,9 +177,9 @@ def summarize_decisions(
 
     That is the decision to roll back, or else the last one for which a gate was evaluated.
     """
-    judged = [one for one in decisions if any(list_questions(one.replayed))]
-    retreats = [one for one in decisions if _starts_rollback(one.replayed)]
-    main = next(iter(retreats or judged[-1:]), None)
+    judged = (one for one in reversed(decisions) if any(list_gates(one.replayed)))
+    retreats = (one for one in decisions if _starts_rollback(one.replayed))
+    main = next(retreats, None) or next(judged, None)
     for one in decisions:
         lines = (
             _list_lines(record, one, _select_main_gates(one.replayed))
@@ -246,17 +195,13 @@ def _starts_rollback(replayed: ReplayedDecision) -> bool:
 
 def _select_main_gates(replayed: ReplayedDecision) -> set[str]:
     """Return the gates that have found something, or else the objectives, or else all."""
-    states = replayed.decision.status.gates
-    gates = [gate for _, gate, _, _ in list_questions(replayed)]
+    evaluated = list(list_gates(replayed))
+    gates = [gate for gate, _, _ in evaluated]
     findings = [
         gate
-        for gate in gates
+        for gate, _, found in evaluated
         if gate.role != GateRole.OBSERVE
-        and (
-            states[gate.name].deciding.evidence.verdict is Verdict.HARM
-            or states[gate.name].error
-            or get_concern(gate, states[gate.name].deciding)
-        )
+        and (found["verdict"] == Verdict.HARM or found["error"] or "concern" in found)
     ]
     objectives = [gate for gate in gates if gate.role == GateRole.OBJECTIVE]
     return {gate.name for gate in findings or objectives or gates}
@@ -273,9 +218,9 @@ def _show(replayed: ReplayedDecision, word: str) -> str:
 
 
 def _describe_rule(replayed: ReplayedDecision) -> Iterator[str]:
-    status, rule = replayed.decision.status, find_deciding_rule(replayed)
+    status, rule = replayed.decision.status, _rule_to_dict(replayed)
     yield f"  now {status.shown_phase}, weight {status.live_weight}, mirror {status.mirror}"
-    yield f"  rule '{rule.title}': {rule.sentence}"
+    yield f"  rule '{rule['title']}': {rule['sentence']}"
 
 
 def _list_events(replayed: ReplayedDecision) -> Iterator[str]:
@@ -292,21 +237,14 @@ def _list_lines(
     replayed = decision.replayed
     yield from _list_events(replayed)
     yield from () if replayed.decision.status.is_external else _describe_rule(replayed)
-    for _, gate, question, window in list_questions(replayed):
+    for gate, window, found in list_gates(replayed):
         if gates is not None and gate.name not in gates:
             continue
-        state = with_baseline(gate.name, replayed.decision.status.gates[gate.name])
-        yield f"  gate {gate.name}: {format_question(gate, question)}"
+        yield f"  gate {gate.name}: {_format_question(gate, found['candidate'])}"
         if source := record.sources.get(gate.name):
             yield f"    query: {source}"
         yield f"    this poll: {format_counts(window)}"
-        basis, state = "backtest" if state.rests_on_backtest else "total", state.deciding
-        yield f"    {basis}: {explain_gate(state)}"
-        if state.evidence.verdict is not Verdict.INCONCLUSIVE:
-            alpha = get_overall_test(state.test, state.evidence).alpha_harm
-            scope = ", over all segments:" if list_columns(state.evidence) else ""
-            yield f"    now{scope} {format_evidence(state.evidence, alpha, state.test.alpha_safe)}"
-        yield from (f"    segment {line}" for line in format_segments(state))
+        yield from _list_findings(found)
     changes = list(find_counterfactuals(replayed))
     for change in changes:
         yield f"  what if: {change}"
@@ -319,24 +257,16 @@ def _list_difference(record: ReplayedAttempt, decision: NumberedDecision) -> Ite
         yield f"  {label}: {difference}"
 
 
-def format_segments(state: GateState) -> list[str]:
-    """Return one line for each segment of a gate."""
-    test, lines = state.test, []
-    for one in list_findings(test, state.evidence):
-        verdict = "unproven" if one.verdict is Verdict.INCONCLUSIVE else one.verdict.value
-        figures = format_figures(test, one) if one.labels else "no labels"
-        lines.append(
-            f"{one.name}: {verdict}{' (thin)' if one.thin else ''}; {one.share:.1%} of the"
-            f" predictions; {figures}; tolerance {format_limit(test, one.tolerance)}, margin"
-            f" {format_limit(test, one.margin)}"
-        )
-    return lines
-
-
-def format_evidence(evidence: Evidence, alpha: float, alpha_safe: float) -> str:
-    """Format the current e-values and their thresholds, regardless of earlier verdicts."""
-    harm, safe = evidence.e_harm, evidence.e_safe
-    return f"harm e={harm:.3g} of {1 / alpha:.3g}, safety e={safe:.3g} of {1 / alpha_safe:.3g}"
+def _list_findings(found: Mapping[str, Any]) -> Iterator[str]:
+    basis = "backtest" if "fromBacktest" in found else "total"
+    if earlier := found.get("asOf"):
+        basis += f" at {datetime.fromisoformat(earlier):%H:%M:%S}"
+    yield f"    {basis}: {found['found']}"
+    if found["verdict"] != Verdict.INCONCLUSIVE:
+        harm = f"harm e={found['eHarm']:.3g} of {found['eHarmNeeded']:.3g}"
+        safe = f"safety e={found['eSafe']:.3g} of {found['eSafeNeeded']:.3g}"
+        yield f"    now{', over all segments:' if found['hasColumns'] else ''} {harm}, {safe}"
+    yield from (f"    segment {line}" for line in found.get("bySegment", ()))
 
 
 def format_counts(window: Window) -> str:

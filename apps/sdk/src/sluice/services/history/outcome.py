@@ -1,8 +1,9 @@
 """Summarizes an attempt's outcome in the sentence that opens every explanation."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import dropwhile
+from typing import Any
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.defaults import apply_defaults
@@ -19,6 +20,7 @@ from sluice_judge.segment_findings import (
     list_findings,
 )
 from sluice_judge.verdict import summarize
+from sluice_operator.controller.figures import summarize_gates
 from sluice_operator.controller.stored_messages import get_param
 from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.gates import (
@@ -27,7 +29,7 @@ from sluice_operator.rollout.gates import (
     get_verdict,
     with_baseline,
 )
-from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality, find_quality_gates
+from sluice_operator.rollout.quality import JUDGED_CODES, find_quality_gates
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
 
@@ -91,7 +93,9 @@ def find_outcome(
         reason = _describe_harm(gate, status) if gate else ended.cause
         lead = f"{candidate} {ENDINGS[ended.outcome]} and {stable} stays"
     elif stable:
-        gate, reason = _describe_promotion(spec, status, replay)
+        recorded = judging[-1].recorded
+        figures = recorded.figures if recorded else summarize_gates(spec, status)
+        gate, reason = _describe_promotion(spec, status, replay, figures)
         lead = f"{candidate} was promoted and replaced {stable}"
         events = ((event.reason, event.message) for one in replay for event in one.decision.events)
         if finding := find_overturned((*events, *later_events)):
@@ -142,10 +146,11 @@ def describe_proven_harm(gate: Gate, state: GateState, *, is_brief: bool = False
     return describe_segment_harm(gate, worst) + (also if others else "")
 
 
-def describe_proven_safety(gate: Gate, state: GateState) -> str:
+def describe_proven_safety(gate: Gate, state: GateState, measured: str = "") -> str:
     """Return the proven limit with the measurement, which can be far better than the limit."""
     state = with_baseline(gate.name, state.deciding)
-    return f"{describe_goal(gate, state)}. Measured {summarize(state.test, state.evidence)}"
+    measured = measured or summarize(state.test, state.evidence)
+    return f"{describe_goal(gate, state)}. Measured {measured}"
 
 
 def find_overturned(events: Iterable[tuple[str, str]]) -> str:
@@ -164,7 +169,7 @@ def find_overturned(events: Iterable[tuple[str, str]]) -> str:
 
 
 def _describe_promotion(
-    spec: Spec, status: Status, replay: Sequence[ReplayedDecision]
+    spec: Spec, status: Status, replay: Sequence[ReplayedDecision], figures: Mapping[str, Any]
 ) -> tuple[Gate | None, str]:
     """Return the deciding gate and the reason for a promotion. Quality gates take precedence."""
     awaited = {name for one in spec.strategy.plan if one.analysis for name in one.analysis.gates}
@@ -180,7 +185,7 @@ def _describe_promotion(
     parts = []
     if gate:
         state = status.gates[gate.name]
-        safety = describe_proven_safety(gate, state)
+        safety = describe_proven_safety(gate, state, figures["measured"].get(gate.name, ""))
         parts.append(f"{_name_proof(gate, state)} {safety}")
         if gaps := describe_gaps(state.deciding.test, state.deciding.evidence):
             parts.append(gaps)
@@ -188,7 +193,7 @@ def _describe_promotion(
         parts.append("a user approved or skipped steps")
     if status.accepted:
         parts.append(f"a user accepted {', '.join(status.accepted)}")
-    quality = assess_quality(spec, status)
-    if quality.code not in JUDGED_CODES:
+    code, quality = figures["quality"]
+    if code not in JUDGED_CODES:
         parts.append(quality)
     return gate, "; ".join(parts) or quality

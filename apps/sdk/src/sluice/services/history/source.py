@@ -8,6 +8,7 @@ from typing import Any
 
 import yaml
 from sluice_core.errors import SpecError
+from sluice_core.text import format_count
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.portable_replay import replay_portably
 from sluice_operator.controller.status import parse_time
@@ -46,9 +47,20 @@ class ReplayedAttempt:
     """The differences between the displayed decisions and the journal, by decision number."""
     later_events: Sequence[tuple[str, str]] = ()
     """The reason and message of each finding that was recorded after the next attempt began."""
+    checkpoint: str = ""
+    """The last evidence of the gates, which a decision that is not replayed has only in part."""
+    confirmed: int = 0
+    """The number of the last decision whose hash is in the audit log."""
+
+    @property
+    def is_replayed(self) -> bool:
+        """Whether the current rules have computed every decision again."""
+        return all(one.recorded is None for one in self.replay)
 
     def difference(self, number: int) -> str:
         """Describe how a replayed decision differs from the record, or return an empty string."""
+        if damage := self.replay[number - 1].damage:
+            return damage
         if self.is_unverifiable(number):
             return _OTHER_PROCESSOR
         if not self.replay[number - 1].equal:
@@ -64,7 +76,7 @@ class ReplayedAttempt:
     def is_unverifiable(self, number: int) -> bool:
         """Return whether only a digest differs, and another processor could explain that."""
         one = self.replay[number - 1]
-        return not (one.equal or self.mismatches) and one.depends_on_processor
+        return not (one.equal or one.damage or self.mismatches) and one.depends_on_processor
 
     @property
     def mismatched(self) -> Iterator[int]:
@@ -107,21 +119,36 @@ def _attempt_from_home(home: Home, name: str, attempt: int) -> ReplayedAttempt:
         raise SpecError(
             f"{name}: attempt {number} has no record in {home.root}", code="AttemptNotFound"
         )
-    decisions = [
-        decision
-        for run in runs
-        if run["spec"]["attempt"] == number
-        for decision in run.get("status", {}).get("decisions", ())
-    ]
+    run = next((run for run in runs if run["spec"]["attempt"] == number), {})
+    return _build_attempt(name, number, replay, run.get("status") or {})
+
+
+def _build_attempt(
+    name: str, number: int, replay: Sequence[ReplayedDecision], status: Plain
+) -> ReplayedAttempt:
+    decisions = status.get("decisions", ())
     return ReplayedAttempt(
         name=name,
         attempt=number,
         replay=replay,
         sources=dict(_evidence_sources(decisions)),
-        notes=_missing_periods(replay),
+        notes=(
+            *_missing_beginning(status, replay),
+            *_missing_periods(replay),
+            *_name_other_rules(replay),
+        ),
         mismatches=dict(find_mismatches(replay, decisions)),
         later_events=_list_later_events(replay, decisions),
+        checkpoint=status.get("checkpoint", ""),
     )
+
+
+def _name_other_rules(replay: Sequence[ReplayedDecision]) -> Iterator[str]:
+    if count := sum(one.recorded is not None for one in replay):
+        yield (
+            f"another version of the rules made {format_count(count, 'decision')}, which Sluice"
+            " reads from the record and checks by their hashes, without a replay"
+        )
 
 
 def _list_later_events(
@@ -174,16 +201,7 @@ def _attempt_from_runs(
             " versions of the operator recorded no journal",
             code="EmptyJournal",
         )
-    decisions = whole["status"].get("decisions", ())
-    return ReplayedAttempt(
-        name=whole["spec"]["deployment"],
-        attempt=number,
-        replay=replay,
-        sources=dict(_evidence_sources(decisions)),
-        notes=(*_missing_beginning(whole, replay), *_missing_periods(replay)),
-        mismatches=dict(find_mismatches(replay, decisions)),
-        later_events=_list_later_events(replay, decisions),
-    )
+    return _build_attempt(whole["spec"]["deployment"], number, replay, whole["status"])
 
 
 def _format_missing(runs: Sequence[Plain], name: str, attempt: int, location: str) -> str:
@@ -203,13 +221,13 @@ def _evidence_sources(decisions: Sequence[Plain]) -> Iterator[tuple[str, str]]:
                 yield gate["name"], gate["source"]
 
 
-def _missing_beginning(run: Plain, replay: Sequence[ReplayedDecision]) -> Iterator[str]:
+def _missing_beginning(status: Plain, replay: Sequence[ReplayedDecision]) -> Iterator[str]:
     """Yield a note if the record lacks the first passes of the attempt."""
     first = replay[0]
     if first.before.attempt == first.decision.status.attempt:
         yield (
             f"the record starts at {first.seen.now:%Y-%m-%d %H:%M:%S}, but the attempt began at"
-            f" {run['status'].get('startedAt', 'an unknown time')}"
+            f" {status.get('startedAt', 'an unknown time')}"
         )
 
 

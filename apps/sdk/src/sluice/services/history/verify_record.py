@@ -58,6 +58,8 @@ def find_mismatch(shown: Plain, replayed: ReplayedDecision) -> str:
 
     Only records with digests of version 1 have a known wording. Later ones are compared by code.
     """
+    if replayed.recorded is not None:
+        return next(_compare(_without_texts(shown), replayed.recorded.shown or {}, ""), "")
     if replayed.version > 1:
         return _find_difference(_without_texts(shown), replayed, replayed.decision)
     decisions = (_reword_events(replayed.decision, wording) for wording in WORDINGS)

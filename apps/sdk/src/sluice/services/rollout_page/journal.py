@@ -16,7 +16,7 @@ from threading import Lock
 from typing import Final
 
 from sluice_core.api.v1alpha1 import Spec
-from sluice_operator.controller.journal import decompress
+from sluice_operator.controller.journal import decompress, parse_lines
 from sluice_operator.controller.portable_replay import replay_portably
 from sluice_operator.controller.status import parse_time
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, entry_from_dict
@@ -70,7 +70,9 @@ def read_outline(journal: str) -> Outline:
     for index in {*sampled, *_find_route_changes(lines)}:
         entry = _parse(lines[index])
         series.routes[entry.seen.now.timestamp()] = entry.seen.serving.routes
-        if entry.before is not None and entry.before.attempt and index in sampled:
+        if entry.result and index in sampled:
+            series.add_recorded(entry.result)
+        elif entry.before is not None and entry.before.attempt and index in sampled:
             _add_snapshot(series, entry, entry.before)
     polls = (index for index in reversed(range(len(lines))) if _POLL in lines[index])
     end = next(polls, 0)
@@ -169,7 +171,7 @@ def add_details(series: Series, journals: Sequence[str]) -> bool:
 
 def _continue_replay(done: _Progress, lines: Sequence[bytes]) -> _Progress:
     """Replay the new lines. It stops at a result that differs from the record."""
-    first, *others = map(_parse, lines[done.count :])
+    first, *others = parse_lines(lines[done.count :])
     if done.last is not None:
         before = first.before or done.last.decision.status
         first = replace(first, before=before, spec=first.spec or done.last.spec)
@@ -178,7 +180,7 @@ def _continue_replay(done: _Progress, lines: Sequence[bytes]) -> _Progress:
     for index, last in enumerate(replay_portably((first, *others)), done.count):
         if not last.equal:
             break
-        if index < _DENSE_PASSES or not index % _STRIDE or last.decision.events:
+        if index < _DENSE_PASSES or not index % _STRIDE or last.decision.events or last.recorded:
             series.add_pass(last)
     is_different = last is not None and not last.equal
     return _Progress(
@@ -203,8 +205,10 @@ def replay_moment(journals: Sequence[str], at: datetime) -> list[ReplayedDecisio
         for journal in journals
         if read_outline(journal).since <= moment <= read_outline(journal).until
         for line in decompress(journal)
-        if _read_time(line) <= moment
     ]
-    earlier = (i for i, one in enumerate(lines) if _SNAPSHOT in one and _read_time(one) < moment)
-    replay = replay_portably(map(_parse, lines[max(earlier, default=0) :]))
+    times = list(map(_read_time, lines))
+    earlier = (i for i, one in enumerate(lines) if _SNAPSHOT in one and times[i] < moment)
+    end = max((i + 1 for i, one in enumerate(times) if one <= moment), default=0)
+    # The line after the last one has its hash.
+    replay = replay_portably(parse_lines(lines[max(earlier, default=0) : end + 1]))
     return [one for one in replay if one.seen.now == at]

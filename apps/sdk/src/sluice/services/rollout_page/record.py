@@ -142,8 +142,7 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
     if omitted := status.get("omitted"):
         record.notes.append(f"The record omits {omitted:,} decisions from the middle.")
     with _note_damage(record, "The saved gate evidence"):
-        checkpoint = json.loads(status.get("checkpoint") or "{}")
-        record.states = _STATES.validate_python(checkpoint.get("gates", {}))
+        record.states = _read_states(status.get("checkpoint", ""))
     pages = status.get("pages", ())
     if pages and pages[0].get("number", 1) > 1:
         record.notes.append(f"A long attempt keeps only its newest {len(pages)} journal pages.")
@@ -156,6 +155,10 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
         _add_journal(record, status.get("journal", ""))
     _add_gaps(record, status.get("journalUntil"))
     return record
+
+
+def _read_states(checkpoint: str) -> Mapping[str, GateState]:
+    return _STATES.validate_python(json.loads(checkpoint or "{}").get("gates", {}))
 
 
 def refine_record(record: AttemptRecord) -> None:
@@ -246,7 +249,9 @@ def explain_moment(record: AttemptRecord, at: datetime) -> list[dict[str, Any]]:
     return [explain_decision(replayed, one) for one in changes]
 
 
-def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> AttemptRecord:
+def build_record(
+    name: str, number: int, replay: Sequence[ReplayedDecision], checkpoint: str = ""
+) -> AttemptRecord:
     """Return the record of an attempt that has been replayed completely."""
     judging = [one for one in replay if one.decision.status.judged_revision] or replay
     polls = [one for one in replay if one.seen.windows and one.before.evidence_revision] or judging
@@ -262,7 +267,7 @@ def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> 
         stable=baseline.name if baseline and baseline != judged else "",
         models=name_models(status),
         spec=apply_defaults(polls[-2:][0].spec),
-        states=latest.decision.status.gates,
+        states=_read_states(checkpoint) if latest.recorded else latest.decision.status.gates,
     )
     for past in (one for one in replay[-1].decision.status.history if one.number == number):
         ended_at = past.ended_at.isoformat()
@@ -276,6 +281,8 @@ def build_record(name: str, number: int, replay: Sequence[ReplayedDecision]) -> 
 
 
 def _to_entry(replayed: ReplayedDecision) -> Plain:
+    if replayed.recorded and replayed.recorded.shown:
+        return replayed.recorded.shown
     before, seen, decision = replayed.before, replayed.seen, replayed.decision
     entry = decision_to_dict(
         ReconcileResult(spec=replayed.spec, before=before, seen=seen, decision=decision)

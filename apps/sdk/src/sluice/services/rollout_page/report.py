@@ -19,7 +19,8 @@ def write_report(
     path: Path, record: ReplayedAttempt, decisions: Sequence[NumberedDecision]
 ) -> None:
     """Write the page."""
-    page = build_attempt_page(build_record(record.name, record.attempt, record.replay))
+    whole = build_record(record.name, record.attempt, record.replay, record.checkpoint)
+    page = build_attempt_page(whole)
     explanation, ending = decisions_to_dict(record, decisions), describe_ending(page.record, ())
     outcome = find_outcome(record.replay, record.attempt, record.later_events)
     reason = capitalize(outcome.reason and f"{outcome.reason}.")
@@ -28,6 +29,7 @@ def write_report(
         page=page,
         headline=Headline(ending.tone, f"{outcome.lead}.", [reason]),
         explanation=explanation,
+        is_replayed=record.is_replayed,
         count=len(record.replay),
         equal=not any(record.mismatched),
     )

@@ -2,12 +2,14 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from itertools import pairwise
 from typing import Any, Final, Self
 
-from sluice_core.types import Arm, Observation, Routes
-from sluice_judge.segment_findings import SegmentFinding, list_findings
-from sluice_judge.verdict import estimate_effect
+from sluice_core.types import Arm, Observation, Routes, Verdict
+from sluice_judge.segment_findings import SegmentFinding
+from sluice_operator.controller.figures import compute_point
+from sluice_operator.rollout.recorded_result import RecordedResult
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState
 
@@ -33,23 +35,11 @@ class GatePoint:
     @classmethod
     def from_state(cls, state: GateState) -> Self:
         """Return the point for a gate's state."""
-        if state.error:
-            return cls()
-        evidence, effect = state.evidence, estimate_effect(state.test, state.evidence)
-        return cls(
-            estimate=effect.est,
-            lower=effect.lo,
-            upper=effect.hi,
-            e_harm=evidence.e_harm,
-            e_safe=evidence.e_safe,
-            stable_rate=_compute_rate(evidence.stable),
-            candidate_rate=_compute_rate(evidence.candidate),
-            segments=tuple(list_findings(state.test, evidence)),
-        )
+        return cls.from_dict(compute_point(state))
 
     @classmethod
     def from_dict(cls, gate: Mapping[str, Any]) -> Self:
-        """Return the point for a gate in a recorded decision."""
+        """Return the point for a gate in a recorded decision, or in the figures of a pass."""
         if gate.get("error"):
             return cls()
         stable, candidate = (
@@ -64,8 +54,12 @@ class GatePoint:
             e_safe=gate.get("eSafe"),
             stable_rate=stable,
             candidate_rate=candidate,
-            segments=None,
+            segments=tuple(map(_parse_finding, gate["findings"])) if "findings" in gate else None,
         )
+
+
+def _parse_finding(plain: Mapping[str, Any]) -> SegmentFinding:
+    return SegmentFinding(**{**plain, "verdict": Verdict(plain["verdict"])})
 
 
 def _compute_rate(arm: Arm) -> float | None:
@@ -88,9 +82,18 @@ class Series:
 
     def add_pass(self, replayed: ReplayedDecision) -> None:
         """Add the gates that a pass evaluated."""
+        if replayed.recorded:
+            self.add_recorded(replayed.recorded)
+            return
         states = replayed.decision.status.gates
         for name in (window.gate for window in replayed.seen.windows if window.gate in states):
             self.add_point(name, replayed.seen.now.timestamp(), GatePoint.from_state(states[name]))
+
+    def add_recorded(self, result: RecordedResult) -> None:
+        """Add the figures that were stored for a pass, if any."""
+        for name, point in result.figures.get("points", {}).items():
+            at = datetime.fromisoformat(result.figures["at"]).timestamp()
+            self.add_point(name, at, GatePoint.from_dict(point))
 
     def update(self, other: Self) -> None:
         """Add the samples of another series."""
