@@ -21,6 +21,8 @@ _DEFAULTS = {
     "since": 0,
     "label": "1",
     "users_since": 0,
+    "other": "churn-a",
+    "until": 0,
 }
 
 

@@ -272,11 +272,12 @@ def test_the_chain_survives_a_crash_between_a_page_and_its_record(long, monkeypa
 
 def test_expired_pages_are_no_damage_but_a_deleted_one_is(long, monkeypatch):
     monkeypatch.setattr("sluice_operator.controller.recorder.MOST_PAGES", 2)
-    fill_pages(long, 3)
+    fill_pages(long, 4)
     record = verify(long.home)
-    assert (list_pages(long), list(record.mismatched), record.confirmed > 0) == ([2, 3], [], True)
+    assert list(map(record.difference, record.mismatched)) == []
+    assert (list_pages(long), record.confirmed > 0) == ([3, 4], True)
     assert "the record starts at" in record.notes[0]
-    long.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2-page-3")
+    long.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2-page-4")
     record = verify(long.home)
     assert "removed" in record.difference(next(record.mismatched))
 
