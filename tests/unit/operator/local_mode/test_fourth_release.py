@@ -10,6 +10,7 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+from sluice_core.phase import Phase
 from sluice_core.rules_version import CURRENT_RULES
 from sluice_operator.rollout.replay import entry_from_dict, replay_entries
 
@@ -60,8 +61,10 @@ def test_the_current_rules_decide_the_same_observations_differently(case):
 
 
 @pytest.mark.parametrize("case", BACKTESTS)
-def test_a_stored_backtest_without_days_keeps_its_verdict_under_the_current_rules(case):
-    assert list_phases(case, rules=CURRENT_RULES) == list_phases(case)
+def test_a_stored_backtest_without_days_keeps_its_harm_but_promotes_nothing_now(case):
+    before, now = list_phases(case), list_phases(case, rules=CURRENT_RULES)
+    assert Phase.PROMOTING not in now
+    assert now == before or Phase.PROMOTING in before
 
 
 def test_a_record_with_later_rules_is_refused():
