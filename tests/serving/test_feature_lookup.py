@@ -187,6 +187,15 @@ def test_a_copy_older_than_max_lag_is_a_server_error_until_the_next_fill(create,
     assert predict(model, build_body(1))["confidence"] == expect(9000)
 
 
+def test_a_view_without_max_lag_has_its_default_limit(create, url, tmp_path):
+    debt_package(tmp_path / "default", limit="default_lag")
+    fill(url, as_of=NOW - 3 * HOUR)
+    model = load(create(tmp_path / "default", feature_store=url))
+    assert "`max_lag`" in fail(lambda: predict(model, build_body(1)), 503)
+    fill(url)
+    assert predict(model, build_body(1))["confidence"] == expect(9000)
+
+
 def test_a_view_that_the_store_has_lost_is_a_server_error(model, url):
     with open_store(url) as store:
         store.drop(DEBTS.digest)

@@ -35,15 +35,17 @@ def change_window(hours: int) -> ViewSpec:
     return ViewSpec.model_validate(fields)
 
 
-def debt_package(folder: Path, contract: Contract = LOAN_CONTRACT, spec: ViewSpec = DEBTS) -> str:
-    """Seal the package and return its digest. Its view has a `max_lag` of two hours."""
+def debt_package(
+    folder: Path, contract: Contract = LOAN_CONTRACT, spec: ViewSpec = DEBTS, limit: str = "max_lag"
+) -> str:
+    """Seal the package and return its digest. Its view has a `limit` of two hours."""
     view = PackagedView(
         name=spec.name,
         digest=spec.digest,
         spec=spec.model_dump(mode="json"),
         source={"path": "debts.csv"},
         features=("amount",),
-        max_lag=2 * HOUR,
+        **{limit: 2 * HOUR},
     )
     views = PackagedViews(
         views=(view,),

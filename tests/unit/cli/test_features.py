@@ -14,7 +14,7 @@ from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import complete_views
 from sluice.services.installation.target import Target
-from sluice.services.server.views import fill_on_resolve
+from sluice.services.server.views import fill_on_resolve, refill_views
 from sluice_components.project.load import load_project
 from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -157,6 +157,24 @@ def test_a_starting_server_records_that_its_project_was_copied(shop, tmp_path):
     url = f"sqlite:///{new}/.sluice/features.db"
     fill_on_resolve(lambda _: package, url, new / "build/sluice")(SimpleNamespace(digest=""))
     assert [one["source"] for one in run(new)] == [f"{new}/profiles.csv", f"{new}/payments.csv"]
+
+
+@pytest.mark.slow
+def test_local_mode_fills_old_copies_again_except_a_replay(shop, tmp_path, monkeypatch):
+    deploy(shop, write_package(tmp_path / "package", load_project(shop / "sluice.yaml")))
+    client = api.Client()
+    client.fill_features("spending")
+    client.fill_features("profile", at=NOON)
+    with (shop / "payments.csv").open("a") as file:
+        file.write("3,2024-01-02T11:00:00,1\n")
+
+    def refill():
+        refill_views(shop / ".sluice", shop / "build/sluice")
+        return [(view.keys, view.state) for view in client.features()]
+
+    assert refill() == [(1, "stale"), (2, "ok")]
+    monkeypatch.setattr("sluice.services.server.views.REFILL_SECONDS", 0)
+    assert refill() == [(1, "stale"), (3, "ok")]
 
 
 @pytest.mark.slow

@@ -269,6 +269,7 @@ def shop(tmp_path, monkeypatch):
     stored = home.objects.put(MODEL_DEPLOYMENT, body)
     home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"]})
     run_json(home, "features", "fill", "--at", "2024-01-02T12:00:00Z")
+    run_json(home, "features", "fill", "profile")
     return home
 
 

@@ -19,6 +19,7 @@ def describe_views(project: Project) -> PackagedViews | None:
                 source=as_parameter(view.source),
                 features=used,
                 max_lag=to_microseconds(view.max_lag),
+                default_lag=None if view.max_lag else spec.default_lag,
             )
             views.append(packaged)
     if not views:

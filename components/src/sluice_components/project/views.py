@@ -269,7 +269,10 @@ class View(Section):
     tile: _Length | None = None
     """Rounds each window's start down to a multiple of this: `1h`. Defaults to exact windows."""
     max_lag: _Length | None = None
-    """An online copy that is older than this counts as unavailable."""
+    """An online copy that is older than this counts as unavailable.
+
+    Defaults to the shortest window or `max_age`, but at least `2d`. Without either, it has none.
+    """
     types: dict[ColumnName, ColumnType] = Field(default_factory=dict, exclude_if=_is_unset)
     """Types of source columns that their use does not imply: `{refunded: boolean}` for a mean."""
 

@@ -24,6 +24,8 @@ from typing import Final, Literal, TypeAlias
 
 from pydantic import BaseModel, ConfigDict, Field
 
+_LEAST_DEFAULT_LAG: Final = 2 * 86_400 * 10**6
+"""One late daily fill must not cause an outage."""
 ValueType: TypeAlias = Literal["integer", "float", "string", "boolean", "timestamp"]
 Value: TypeAlias = bool | int | float | str
 ROW_POSITION: Final = "sluice:position"
@@ -120,6 +122,17 @@ class ViewSpec(_Definition):
         stated["keys"] = [key.column for key in self.keys]  # projects may name a key differently
         text = json.dumps(stated, sort_keys=True, separators=(",", ":"))
         return f"sha256:{hashlib.sha256(text.encode()).hexdigest()}"
+
+    @property
+    def spans(self) -> list[int]:
+        """How long each window, and `max_age`, can see an event."""
+        spans = [one.over + self.tile for one in self.aggregates if one.over is not None]
+        return [*spans, self.max_age] if self.latest and self.max_age is not None else spans
+
+    @property
+    def default_lag(self) -> int | None:
+        """The age at which a copy has empty features for every key, but at least two days."""
+        return max(min(self.spans), _LEAST_DEFAULT_LAG) if self.spans else None
 
     @property
     def features(self) -> dict[str, ValueType]:

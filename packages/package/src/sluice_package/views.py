@@ -25,6 +25,8 @@ class PackagedView(BaseModel):
     """The view's features that are inputs of the model."""
     max_lag: int | None = None
     """Microseconds after which the online copy counts as unavailable."""
+    default_lag: int | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The limit without `max_lag`. Unlike that, it does not state how often the view is filled."""
 
 
 class PackagedViews(BaseModel):

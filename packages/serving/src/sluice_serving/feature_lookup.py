@@ -176,7 +176,7 @@ def _describe_reading(
 
 
 def _check_lag(view: PackagedView, as_of: int, at: int) -> None:
-    if view.max_lag is not None and at - as_of > view.max_lag:
+    if (limit := view.max_lag or view.default_lag) and at - as_of > limit:
         raise FeaturesUnavailableError(
             f"view {view.name}: its online copy is from {format_time(as_of)}, which is longer ago"
             " than `max_lag` allows; run `sluice features fill`",

@@ -10,9 +10,7 @@ from sluice.services.messages.notices import warn
 def warn_if_expired(status: ViewStatus, at: int) -> None:
     """Warn if the newest event is before every window and `max_age`, however recent the fill."""
     spec, newest = status.spec, status.newest_event
-    spans = [one.over + spec.tile for one in spec.aggregates if one.over is not None]
-    spans += [spec.max_age] if spec.latest and spec.max_age is not None else []
-    if spans and newest is not None and newest < at - max(spans):
+    if spec.spans and newest is not None and newest < at - max(spec.spans):
         warn(
             Text(
                 "view {}: its newest event is from {:%Y-%m-%d %H:%M} UTC, so every feature with a"

@@ -25,7 +25,7 @@ class FeatureView:
         state: `missing` if the store has no copy, `stale` if the copy is older than `max_lag`,
             `refused` if the last fill found a source that had shrunk sharply,
             `incomplete` if it lacks events from the future, and otherwise `ok`.
-            For a followed view without `max_lag`, the limit is one minute.
+            Without `max_lag`, its default applies, or one minute for a followed view.
         owner: The team or person who maintains the view.
         key: The names of the key columns.
         features: The names of the features.
@@ -101,7 +101,7 @@ def describe_view(
     if status:
         owner, max_lag = owner or status.owner, max_lag or status.max_lag
         newest, stream = status.newest_event, status.stream
-        limit = max_lag or (STOPPED_AFTER if stream and stream.is_followed else None)
+        limit = max_lag or (STOPPED_AFTER if stream and stream.is_followed else spec.default_lag)
         copy = status.model_dump(include={"source", "keys", "events", "late_events"}) | {
             "state": _find_state(status, now, limit),
             "future_events": status.future_events if status.lead else 0,

@@ -10,7 +10,7 @@ import os
 import shlex
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -73,7 +73,7 @@ from sluice.services.installation.model_registry import (
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
 from sluice.services.notifications import find_receivers_file
 from sluice.services.server.labels import run_label_server, run_verdict_server
-from sluice.services.server.views import fill_on_resolve
+from sluice.services.server.views import fill_on_resolve, refill_regularly
 
 PROMETHEUS_SECONDS = 2.0
 """The timeout per query. It is short because the only local controller blocks on it."""
@@ -141,6 +141,7 @@ def serve(
             _run_monitor(home, workspace, metrics_port) as metrics,
             follow_pending(home, workspace),
             enforce_retention(home),
+            refill_regularly(home.root, workspace) if store else nullcontext(),
             maintain_archive(home),
             export_metrics(metrics, SERVICE),
             export_traces(SERVICE) as on_run,
