@@ -49,7 +49,9 @@ from sluice_ledger.erasure_files import read_folder
 from sluice_ledger.records import Label
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_pipelines.verification import Verification
+from support.charts import helm
 from support.cli.forwarded_installation import (
+    ADDRESSES,
     NAMESPACE,
     ForwardedInstallation,
     build_gateway,
@@ -254,6 +256,47 @@ def test_erasure_deletes_kubeflow_runs_and_keeps_its_list_in_a_bucket(trained, l
     assert erase(trained, f"{ERASED} --undo", **copy)["allowed"] == 1
     assert ERASED not in ledger.read_erasures()
     assert ERASED not in read_folder(file.parent)
+
+
+def schedule_backups(cluster, location):
+    """Add the chart's backup CronJob, which writes to the store of the pipeline steps."""
+    keys = {"name": "sluice-pipeline", "accessKey": "AWS_ACCESS_KEY_ID"}
+    keys["secretKey"] = "AWS_SECRET_ACCESS_KEY"
+    store = {"url": location, "endpoint": ADDRESSES["AWS_ENDPOINT_URL"], "credentials": keys}
+    values = helm.profile(
+        "kind",
+        "backup.enabled=true",
+        *(f"backup.s3.{key}={json.dumps(one)}" for key, one in store.items()),
+    )
+    cluster.api.add(
+        [helm.named(helm.rendered(values, NAMESPACE), "CronJob", "sluice-backup")], NAMESPACE
+    )
+
+
+@pytest.mark.integration
+def test_an_erasure_reaches_the_scheduled_backups_at_once(trained, ledger, registry):
+    schedule_backups(trained, "s3://vault/nightly")
+    assert "[ErasureIncomplete]" in fail(trained, "erase client-31 --yes -n shop")  # no bucket
+    (vault := registry.store.root / "vault").mkdir()
+
+    assert erase(trained, "client-31 --yes")["erasure list"]["gaps"] == []
+    assert "client-31" in read_folder(vault / "nightly" / "erasures")
+    ledger.allow_subjects(["client-31"])  # like a restore
+    erase(trained, "--reapply")
+    assert "client-31" in ledger.read_erasures()
+    erase(trained, "client-31 --undo")
+    assert "client-31" not in read_folder(vault / "nightly" / "erasures")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("location", "cause"), [("", "volume"), ("s3://vault/x", "cronjobs")])
+def test_an_erasure_that_a_restore_would_undo_is_partial(trained, ledger, location, cause):
+    schedule_backups(trained, location)
+    trained.api.denied["admin"] = {"cronjobs"} if location else set()
+
+    receipt = erase(trained, "client-32 --yes")
+
+    assert (receipt["status"], cause in receipt["erasure list"]["gaps"][0]) == ("Partial", True)
 
 
 @pytest.mark.integration

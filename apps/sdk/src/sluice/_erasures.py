@@ -20,7 +20,8 @@ class Erasures(ClientBase):
     """The methods of `Client` for erasure.
 
     In each, `list_location` is the folder or the `s3://` URL for the copy of the erasure list. It
-    defaults to `SLUICE_ERASURE_LIST`, or else to a folder beside the local state directory.
+    defaults to `SLUICE_ERASURE_LIST`, or else to a cluster's backup location, or to a folder beside
+    the local state directory.
     """
 
     @public

@@ -92,6 +92,7 @@ AUTOSCALER = Kind(
     plural="horizontalpodautoscalers",
 )
 DEPLOYMENT = Kind(group="apps", version="v1", kind="Deployment", plural="deployments")
+CRON_JOB = Kind(group="batch", version="v1", kind="CronJob", plural="cronjobs")
 STATEFUL_SET = Kind(group="apps", version="v1", kind="StatefulSet", plural="statefulsets")
 DISRUPTION_BUDGET = Kind(
     group="policy", version="v1", kind="PodDisruptionBudget", plural="poddisruptionbudgets"

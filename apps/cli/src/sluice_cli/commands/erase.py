@@ -46,7 +46,7 @@ def erase(  # noqa: PLR0913 - each is an option of the command
             "--list",
             metavar="LOCATION",
             help="folder or s3:// URL for a copy of the erasure list, such as that of backups",
-            show_default="$SLUICE_ERASURE_LIST, or a folder beside the state directory",
+            show_default="$SLUICE_ERASURE_LIST, or beside the backups or the state directory",
         ),
     ] = "",
     reapply: Annotated[

@@ -16,12 +16,12 @@ from sluice_core.api.trainingrun import TrainingState
 from sluice_kube.errors import AlreadyExistsError, ForbiddenError, InvalidError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
+    CRON_JOB,
     JOB,
     MANAGED_BY,
     MODEL_DEPLOYMENT,
     POD,
     TRAINING_RUN,
-    Kind,
     Object,
     name_of,
     namespace_of,
@@ -39,7 +39,6 @@ from sluice_monitor.retraining.launcher import (
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_monitor.retraining.runs import build_owner
 
-CRON_JOB: Final = Kind(group="batch", version="v1", kind="CronJob", plural="cronjobs")
 RETRAINS_LABEL: Final = "sluice.dev/retrains"
 CHECK_TTL_SECONDS: Final = 600
 OUT_OF_MEMORY: Final = "the Job's Pod ran out of memory; increase the memory limit in the CronJob"

@@ -7,6 +7,7 @@ from typing import Final
 
 from sluice_core.controller.permission import Permission
 from sluice_kube.resources import (
+    CRON_JOB,
     INCIDENT,
     JOB,
     LEASE,
@@ -15,8 +16,6 @@ from sluice_kube.resources import (
     POD,
     TRAINING_RUN,
 )
-
-from sluice_monitor.retraining.job import CRON_JOB
 
 _MANAGE: Final = ("get", "list", "create", "patch", "delete")
 PERMISSIONS: Final = (

@@ -18,7 +18,7 @@ from sluice_ledger.errors import LedgerError
 from sluice.errors import InvalidInputError
 from sluice.services.audit_log.events import record_event
 from sluice.services.erasure.ledger import open_erasure_ledger, split_subjects
-from sluice.services.erasure.list_copy import find_copy
+from sluice.services.erasure.list_copy import open_copy
 from sluice.services.erasure.receipt import (
     Erasure,
     ErasureReceipt,
@@ -81,8 +81,8 @@ def reapply(erasure: Erasure) -> ErasureReceipt:
         InvalidInputError: Both lists are empty.
     """
     _require_installation(erasure)
-    copy = find_copy(erasure)
-    erasures = copy.read() if copy else ErasureList()
+    with open_copy(erasure) as copy:
+        erasures = copy.read() if copy else ErasureList()
     with open_erasure_ledger(erasure) as ledger:
         erasures |= ledger.read_erasures() if ledger else ErasureList()
     if not erasures:
@@ -103,8 +103,9 @@ def reapply_if_restored(home: Path, workspace: Path) -> None:
         LedgerError: The copy is damaged.
     """
     erasure = Erasure(target=Target(home=home), workspace=workspace)
-    if (copy := find_copy(erasure)) is None or not (kept := copy.read()):
-        return
+    with open_copy(erasure) as copy:
+        if copy is None or not (kept := copy.read()):
+            return
     with open_erasure_ledger(erasure) as ledger:
         if ledger is None or not (missing := kept - ledger.read_erasures()):
             return
@@ -128,9 +129,8 @@ def allow(erasure: Erasure) -> int:
     """
     _require_installation(erasure)
     subjects = erasure.subjects
-    with open_erasure_ledger(erasure) as ledger:
+    with open_erasure_ledger(erasure) as ledger, open_copy(erasure) as copy:
         assert ledger is not None, "only a dry run has none"
-        copy = find_copy(erasure)
         kept = copy.read() if copy else ErasureList()
         listed = ledger.read_erasures() | kept
         if copy and any(one in kept for one in subjects):

@@ -23,6 +23,7 @@ from sluice_kube.login import default_namespace, login
 from sluice_kube.port_forward import PortForward
 from sluice_kube.resources import (
     CONFIG_MAP,
+    CRON_JOB,
     DEPLOYMENT,
     MODEL_DEPLOYMENT,
     SECRET,
@@ -50,6 +51,8 @@ GATEWAY_CONFIG: Final = "sluice-gateway-config"
 _NAMESPACE: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _PART_LABEL: Final = "app.kubernetes.io/name"
 _LEDGER_TOKEN: Final = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
+_BACKUP_KEYS: Final = ("SLUICE_BACKUP_ACCESS_KEY_ID", "SLUICE_BACKUP_SECRET_ACCESS_KEY")
+_BACKUP_ENDPOINT: Final = "SLUICE_BACKUP_ENDPOINT_URL"
 _STORE_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 _OTHER_STORE_LOGINS: Final = (
     *(f"{name}_FILE" for name in (*_STORE_KEYS, "AWS_SESSION_TOKEN")),
@@ -266,6 +269,39 @@ class ClusterServices:
         netloc = parts.netloc if parts.port else f"{parts.netloc}:6379"
         forwarded = self.open_url(parts._replace(scheme="http", netloc=netloc).geturl())
         return parts.scheme + forwarded.removeprefix("http")
+
+    def open_backups(self) -> str:
+        """Return where the ledger's scheduled backups go, or "", and use their Job's S3 settings.
+
+        Raises:
+            ClusterError: The backups are on a volume, or the user may not read their settings.
+        """
+        jobs = self.api.list(CRON_JOB, self.namespace, selector=f"{SELECTOR},{_PART_LABEL}=backup")
+        pods = (one["spec"]["jobTemplate"]["spec"]["template"]["spec"] for one in jobs)
+        for container in (pod["containers"][0] for pod in pods):
+            _, location, *options = container["args"]
+            if "--skip=ledger" in options:
+                continue
+            if not location.startswith("s3://"):
+                raise ClusterError(
+                    "the backups are on a volume that only their Job can write",
+                    code="BackupsOnVolume",
+                )
+            self._use_backup_store({one["name"]: one for one in container["env"]})
+            return str(location)
+        return ""
+
+    def _use_backup_store(self, settings: Mapping[str, Object]) -> None:
+        """Set the variables that the user has not set."""
+        values = {}
+        for name in (_BACKUP_ENDPOINT, "SLUICE_BACKUP_REGION", *_BACKUP_KEYS):
+            if name not in settings or self._is_set(name):
+                continue
+            value = settings[name].get("value", "")
+            if key := settings[name].get("valueFrom", {}).get("secretKeyRef"):
+                value = self._read_secret(key["name"], name).get(key["key"], "")
+            values[name] = self.open_url(value) if name == _BACKUP_ENDPOINT else value
+        self._set_variables(values)
 
     def open_service(self, name: str, port: int, local_port: int = 0) -> str:
         """Return the URL of a Service in the namespace."""

@@ -275,6 +275,10 @@ class Installation(ABC):
         """Return the URL in `SLUICE_FEATURE_STORE`, or else that of the installation's store."""
 
     @abstractmethod
+    def locate_backups(self) -> AbstractContextManager[str]:
+        """Return the location of the ledger's scheduled backups, or "" if there are none."""
+
+    @abstractmethod
     def open_router(self, name: str) -> AbstractContextManager[Router]:
         """Reach the server that routes the requests of a deployment."""
 

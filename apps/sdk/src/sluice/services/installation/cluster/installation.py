@@ -286,6 +286,12 @@ class ClusterInstallation(Installation):
         yield find_store_url(os.environ, self._target.home)
 
     @override
+    @contextmanager
+    def locate_backups(self) -> Iterator[str]:
+        with connect(self._target) as services:
+            yield services.open_backups()
+
+    @override
     def open_router(self, name: str) -> AbstractContextManager[Router]:
         from sluice.services.installation.cluster.gateway import open_gateway
 

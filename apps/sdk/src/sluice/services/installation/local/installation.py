@@ -287,6 +287,10 @@ class LocalInstallation(Installation):
         yield find_store_url(os.environ, self._target.home)
 
     @override
+    def locate_backups(self) -> AbstractContextManager[str]:
+        return nullcontext("")
+
+    @override
     @contextmanager
     def open_router(self, name: str) -> Iterator[Router]:
         from sluice.services.installation.local.router import find_router, read_example
