@@ -27,7 +27,7 @@ from collections.abc import Iterable, Mapping
 
 from sluice_base.errors import CodedError
 from sluice_base.text import get_text
-from sluice_kube.errors import ClusterError, RefusedError, UnavailableError
+from sluice_kube.errors import ClusterError
 
 from sluice_components.problem import Problem
 
@@ -130,8 +130,3 @@ class RegistryUnavailableError(RegistrationError):
 
 class DeployError(ClusterError):
     """A rollout did not end with the model serving."""
-
-
-ClusterAwayError = UnavailableError
-ClusterRefusedError = RefusedError
-"""The names of these errors in the first release."""

@@ -15,9 +15,8 @@ _OURS: Final = (
     "sluice_components.predict.errors.",
     "sluice_kube.errors.",
     "sluice_package.errors.",
-    "sluice_package.error.",
 )
-"""The modules that define Sluice's errors. Images of the first release use the last one."""
+"""The modules that define Sluice's errors."""
 
 _MORE_MEMORY: Final = (
     "remove unneeded columns from `schema`, read fewer rows, or use a machine with more memory"

@@ -35,10 +35,6 @@ def format_pipeline(pipeline: Any) -> str:
         return path.read_text(encoding="utf-8")
 
 
-compiled = compile_pipeline
-"""The name of `compile_pipeline` in the first release."""
-
-
 def digest_version(text: str) -> str:
     """Return the digest of a pipeline's text, which names its version."""
     return hashlib.sha256(text.encode()).hexdigest()[:_DIGITS]

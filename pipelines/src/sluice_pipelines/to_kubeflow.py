@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Mapping
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 from kfp import dsl
 from sluice_components.kfp_component import build_component
@@ -18,10 +18,6 @@ from sluice_pipelines.kubernetes_config import (
     configure_task,
 )
 from sluice_pipelines.settings import ClusterSettings, find_step_of_task
-
-_OWN_VARIABLES_FIRST: Final = frozenset({"refit", "serving-test", "predict"})
-"""The steps whose variables precede the cluster's. The order has no effect on a step, but it is
-part of the compiled text, whose digest names the pipeline's version."""
 
 
 def build_pipeline(graph: Graph, settings: ClusterSettings | None = None) -> Any:
@@ -85,8 +81,6 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
     step = find_step_of_task(task.name)
     if not task.is_cached:
         added.set_caching_options(enable_caching=False)
-    if step in _OWN_VARIABLES_FIRST:
-        _set_variables(added, task)
     if settings is not None:
         configure_task(added, step, settings, graph.secrets)
         if step in ENGINE_STEPS:
@@ -95,9 +89,5 @@ def _configure(added: Any, task: Task, graph: Graph, settings: ClusterSettings |
             add_secret_variables(added, settings, graph.view_secrets)
         if plan := task.arguments.get("privacy"):
             add_privacy_variables(added, settings, PrivacyPlan.model_validate(unpack(plan)))
-    _set_variables(added, task)
-
-
-def _set_variables(added: Any, task: Task) -> None:
     for name, value in task.variables.items():
         added.set_env_variable(name, value)

@@ -1,7 +1,4 @@
-"""Everything in the first release's reference and charts is still supported.
-
-Importable names are tested in each package's `test_names_of_the_first_release.py`.
-"""
+"""Everything in the first release's reference and charts is still supported."""
 
 import json
 import re
@@ -233,7 +230,7 @@ def test_metrics_have_their_names_and_labels():
     "module",
     [
         "sluice.services.kubeflow_ui.register",
-        "sluice_cli.cluster.training_worker",
+        "sluice.services.training.worker",
         "sluice_console.__main__",
         "sluice_ledger.server.__main__",
         "sluice_monitor.__main__",
@@ -243,5 +240,5 @@ def test_metrics_have_their_names_and_labels():
         "sluice_streams.__main__",
     ],
 )
-def test_a_program_that_released_charts_and_clients_start_still_exists(module):
+def test_a_program_that_charts_and_clients_start_still_exists(module):
     assert find_spec(module)

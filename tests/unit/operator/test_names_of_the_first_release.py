@@ -1,17 +1,12 @@
-"""Programs written for the first release import these names."""
+"""The docs promise these names of the first release."""
 
 from pathlib import Path
 
 import pytest
-from sluice_core import types
-from sluice_operator import model
 from sluice_operator.api.load import load
 from sluice_operator.judge.update import problem_of, reset_safety, restart_safe, update_all
-from sluice_operator.rollout.action import obey_people
 from sluice_operator.rollout.decide import RULES
-from sluice_operator.rollout.reconcile import DesiredState, Wish
 from sluice_operator.rollout.rules import NAMES_IN_JSON
-from sluice_operator.rollout.rules.actions import apply_user_action
 from sluice_operator.rollout.status import Status
 
 RULES_OF_THE_FIRST_RELEASE = [
@@ -33,10 +28,6 @@ RULES_OF_THE_FIRST_RELEASE = [
 ]
 
 
-def test_wish_is_an_alias_of_desired_state():
-    assert Wish is DesiredState
-
-
 def test_a_document_is_loaded():
     assert load(
         Path(__file__).parents[3] / "manifests" / "samples" / "immediate.yaml"
@@ -47,18 +38,10 @@ def test_a_status_needs_only_the_name_of_its_deployment():
     assert Status(deployment="churn").attempt == 0
 
 
-def test_the_action_rule_keeps_its_former_name():
-    assert obey_people is apply_user_action
-
-
 def test_the_judge_exports_its_documented_names():
     assert restart_safe is reset_safety
     assert callable(problem_of)
     assert callable(update_all)
-
-
-def test_the_model_module_exports_verb_and_observation():
-    assert (model.Verb, model.Observation) == (types.ActionVerb, types.Observation)
 
 
 @pytest.mark.parametrize("name", RULES_OF_THE_FIRST_RELEASE)

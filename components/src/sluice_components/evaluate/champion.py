@@ -462,10 +462,6 @@ def _load(package: ModelPackage) -> ChampionModel:
     )
 
 
-load_opponent = load_champion
-"""The name of `load_champion` in the first release."""
-
-
 def _predict_both(
     challenger: Challenger, champion: ChampionModel
 ) -> tuple[AnyPredictions, AnyPredictions]:

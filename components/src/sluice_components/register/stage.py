@@ -200,12 +200,6 @@ def register_plain(
     return asdict(version) | signing | ({"serving": pack_report(tested)} if tested else {})
 
 
-def champion_source(tracking_uri: str, name: str) -> str:
-    """Return the location of the champion's package, or "" if there is no champion."""
-    champion = version_by_alias(connect(tracking_uri), name, CHAMPION)
-    return "" if champion is None else champion.source
-
-
 @report_permanent_failure()
 def champion_reference(tracking_uri: str, name: str) -> str:
     """Return a `Reference` to the champion's package as text, or "" if there is no champion."""

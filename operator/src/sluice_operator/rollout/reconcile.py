@@ -59,10 +59,6 @@ class DesiredState:
     sign_off: SignOff | None = None
 
 
-Wish = DesiredState
-"""The name used in the first release."""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Reconciliation:
     """One reconcile pass: what was observed, what was decided, and why acting failed."""

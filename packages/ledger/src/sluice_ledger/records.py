@@ -318,7 +318,3 @@ def canonical_text(value: object) -> str:
     if isinstance(value, float) and value.is_integer():
         return str(int(value))
     return str(value)
-
-
-canonical = canonical_text
-"""The name of `canonical_text` in the first release."""

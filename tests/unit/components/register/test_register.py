@@ -16,7 +16,6 @@ from sluice_components.register.mlflow_run import make_valid_keys
 from sluice_components.register.stage import (
     RegistryLocation,
     champion_reference,
-    champion_source,
     register,
     register_plain,
 )
@@ -299,15 +298,14 @@ def test_a_folder_that_is_not_a_package_is_refused(shelf, tmp_path):
 
 
 def test_there_is_no_champion_until_one_is_set(trips, shelf):
-    assert champion_source(shelf.tracking_uri, "never-heard-of") == ""
+    assert champion_reference(shelf.tracking_uri, "never-heard-of") == ""
     register(trips, shelf)
-    assert champion_source(shelf.tracking_uri, shelf.name) == ""
+    assert champion_reference(shelf.tracking_uri, shelf.name) == ""
 
 
 def test_the_version_set_as_champion_is_returned(trips, shelf):
     made = register(trips, shelf)
     set_champion(shelf.tracking_uri, shelf.name, made.version)
-    assert champion_source(shelf.tracking_uri, shelf.name) == made.source
     handed_on = Reference.parse(champion_reference(shelf.tracking_uri, shelf.name))
     assert (handed_on.source, handed_on.digest) == (made.source, made.digest)
 

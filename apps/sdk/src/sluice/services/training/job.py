@@ -32,8 +32,7 @@ from sluice.services.training.worker import MARK
 Plain = dict[str, Any]
 KEEP_SECONDS: Final = 24 * 3600
 """How long a finished Job and its log are kept."""
-_WORKER: Final = "sluice_cli.cluster.training_worker"
-"""The program of the Job. Images of every release have it under this name."""
+_WORKER: Final = "sluice.services.training.worker"
 _REQUEST: Final = "/etc/sluice/request.json"
 _LOG_QUERY: Final = {"container": CONTAINER, "tailLines": "20"}
 _LONGEST_NAME: Final = 63

@@ -5,6 +5,7 @@ Every report is one line with the complete state, so the CLI needs only the end 
 
 import json
 import os
+import sys
 from dataclasses import asdict
 from pathlib import Path
 from tempfile import gettempdir
@@ -99,3 +100,7 @@ def _train(request: dict[str, Any], runner: ModuleRunner, reporter: _Reporter) -
         summary["deployed"] = deploy_plain(request["manifest"], version, wait_seconds)
         lines.append(f"applied the ModelDeployment {summary['deployed']['name']}")
     return {"result": summary, "text": "\n".join([*lines, "The report is in the MLflow run."])}
+
+
+if __name__ == "__main__":
+    sys.exit(main(Path(sys.argv[1])))
