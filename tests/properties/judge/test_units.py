@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from scipy import signal, stats
-from sluice_core.rules_version import CURRENT_RULES, SEASON_RULES
+from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, SIXTH_RULES
 from sluice_core.tally import TallyQuery
 from sluice_judge.error_gain import Gain
 from sluice_judge.evidence import Evidence
@@ -129,10 +129,10 @@ def test_a_long_table_is_summed_in_blocks():
 @pytest.mark.parametrize(
     ("sizes", "rules", "is_stated"),
     [
-        ([100] * 28, SEASON_RULES, True),
-        ([100] * 28, SEASON_RULES - 1, False),
-        ([100] * 14 + [0] * 330 + [100] * 14, SEASON_RULES, True),
-        ([10] * 365, SEASON_RULES, False),
+        ([100] * 28, SIXTH_RULES, True),
+        ([100] * 28, FIRST_RULES, False),
+        ([100] * 14 + [0] * 330 + [100] * 14, SIXTH_RULES, True),
+        ([10] * 365, SIXTH_RULES, False),
     ],
     ids=["a month", "earlier rules", "two winters", "a year"],
 )
@@ -198,7 +198,6 @@ def test_a_gain_on_every_day_is_safe_although_its_size_follows_the_season():
     evidence = judge(seasonal, noise=0.01)
     assert evidence.verdict == "Safe"
     assert assess(TEST, evidence).high == pytest.approx(-0.02, abs=0.005)
-    assert judge(seasonal, noise=0.01, rules=SEASON_RULES - 1).verdict == "Inconclusive"
     assert judge(seasonal[2:], noise=0.01).verdict == "Inconclusive"
     assert judge([0.1, *seasonal], noise=0.01).verdict == "Inconclusive"
 

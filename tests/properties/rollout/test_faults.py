@@ -1,7 +1,7 @@
 """The state machine finds the faults of earlier rules, and the guard stops a faulty rule."""
 
 import pytest
-from sluice_core.rules_version import UNIT_RULES
+from sluice_core.rules_version import FIRST_RULES
 from sluice_operator.rollout import findings, guard
 from sluice_operator.rollout.decide import RULES
 from support.rollout.machine.search import (
@@ -96,7 +96,7 @@ RARE_HISTORIES = {
 def test_only_the_earlier_rules_have_a_known_fault(fault):
     violation, history = FAULTS[fault]
     assert play(history) is None
-    with use_rules(UNIT_RULES):
+    with use_rules(FIRST_RULES):
         assert play(history) == violation
 
 
@@ -134,7 +134,7 @@ def test_harm_is_listed_while_the_stable_server_is_down():
 @pytest.mark.slow
 def test_the_search_finds_the_known_faults_in_the_earlier_rules():
     wanted = {violation for violation, _ in FAULTS.values()}
-    with use_rules(UNIT_RULES):
+    with use_rules(FIRST_RULES):
         report = explore(30_000, until=lambda found: wanted <= found.violations.keys())
     assert wanted <= report.violations.keys()
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.rules_version import LEFT_OUT_RULES
+from sluice_core.rules_version import FIRST_RULES, SIXTH_RULES
 from sluice_core.tally import ModelObjective, Tally, TallyQuery
 from sluice_judge.compare.judging import compare_table
 from sluice_judge.evidence import Evidence
@@ -101,9 +101,9 @@ def test_a_default_label_keeps_the_days_without_labels():
 @pytest.mark.parametrize(
     ("late_error", "rules", "verdict"),
     [
-        (0.0, LEFT_OUT_RULES, "Safe"),
-        (3.0, LEFT_OUT_RULES, "Inconclusive"),
-        (3.0, LEFT_OUT_RULES - 1, "Safe"),
+        (0.0, SIXTH_RULES, "Safe"),
+        (3.0, SIXTH_RULES, "Inconclusive"),
+        (3.0, FIRST_RULES, "Safe"),
     ],
 )
 def test_selective_late_labels_can_withhold_safety(late_error, rules, verdict):

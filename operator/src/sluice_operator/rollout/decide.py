@@ -6,7 +6,7 @@ from datetime import timedelta
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import IDLE_PHASES, Phase
-from sluice_core.rules_version import HOLD_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import DesiredTraffic, Event, Observation
 
 from sluice_operator.rollout.findings import keep_findings
@@ -140,7 +140,7 @@ def _describe_rule(result: RuleResult) -> tuple[str, str]:
 
 
 def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
-    if seen.rules < HOLD_RULES:
+    if seen.rules < SIXTH_RULES:
         return apply_unguarded(RULES, spec, status, seen)
     status = adopt_attempt(spec, status, seen)
     updated = update_status(spec, status, seen)

@@ -10,7 +10,7 @@ from math import sqrt
 from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec
-from sluice_core.rules_version import SERVER_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Arm, Observation, Verdict, Window
 from sluice_judge.pair_evidence import READING_CONCERNS, Concern, LabelProblem
 
@@ -84,7 +84,7 @@ def note_shared_failures(spec: Spec, before: Status, status: Status, seen: Obser
     server has no traffic, so it shares no new Harm.
     """
     judged = status.judged_revision
-    if seen.rules < SERVER_RULES or not (judged and judged.server):
+    if seen.rules < SIXTH_RULES or not (judged and judged.server):
         return status
     states = {
         gate: status.gates[gate.name]

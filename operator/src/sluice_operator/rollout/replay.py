@@ -11,7 +11,7 @@ from typing import Any
 from pydantic import TypeAdapter
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, get_code, message_to_dict
-from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, PROOF_RULES
+from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, PROOF_RULES, SIXTH_RULES
 from sluice_core.types import Observation
 
 from sluice_operator.rollout.decide import Decision, decide
@@ -132,11 +132,11 @@ def observation_from_dict(plain: Any) -> Observation:
     """Restore a recorded observation.
 
     Raises:
-        ValueError: It is invalid, or a later release has decided it.
+        ValueError: It is invalid, or unknown rules have decided it.
     """
     seen = _SEEN.validate_python(plain)
-    if not FIRST_RULES <= seen.rules <= CURRENT_RULES:
-        raise ValueError(f"rules: unknown version {seen.rules}; upgrade Sluice to read this record")
+    if seen.rules not in {FIRST_RULES, SIXTH_RULES, CURRENT_RULES}:
+        raise ValueError(f"rules: unknown version {seen.rules}; use the Sluice that wrote it")
     return seen if "rules" in plain else replace(seen, rules=FIRST_RULES)
 
 

@@ -3,7 +3,7 @@
 from sluice_base.allowlist import format_host
 from sluice_core.api.server import Server, ServerRequest, ServerResponse
 from sluice_core.phase import Outcome, Phase
-from sluice_core.rules_version import SERVER_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.identity import describe_change
@@ -38,7 +38,7 @@ def is_same_server(one: Revision | None, other: Revision | None, rules: int) -> 
 
 
 def _strip_description(server: Server, rules: int) -> object:
-    admission = ("other_paths", "credentials") if rules >= SERVER_RULES else ()
+    admission = ("other_paths", "credentials") if rules >= SIXTH_RULES else ()
     request = (server.request or ServerRequest()).model_dump(
         exclude={"example", "rows", "id", *admission}
     )
@@ -83,7 +83,7 @@ def find_retired_url(status: Status, seen: Observation) -> str:
 
 def describe_reuse(status: Status, seen: Observation, former: Revision | None) -> str:
     """Return which later version has taken the URL of a former stable revision, or ""."""
-    if seen.rules < SERVER_RULES or not ((old := get_relayed(former)) and old.url):
+    if seen.rules < SIXTH_RULES or not ((old := get_relayed(former)) and old.url):
         return ""
     later: list[Revision] = []
     for one in reversed(status.history):

@@ -4,7 +4,7 @@ from dataclasses import replace
 from math import log, sqrt
 
 from sluice_core.api.metric import Metric
-from sluice_core.rules_version import CURRENT_RULES, UNIT_RULES
+from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.tally import Tally
 
 from sluice_judge.e_values import FloatArray
@@ -29,7 +29,7 @@ def charge_submission(
     test: GateHypotheses, number: int, rules: int = CURRENT_RULES
 ) -> GateHypotheses:
     """Return the test of one submission. All alphas add up to under 1.65 times the gate's."""
-    divisor = number**2 if rules >= UNIT_RULES else number * (number + 1)
+    divisor = number**2 if rules >= SIXTH_RULES else number * (number + 1)
     return replace(test, alpha_safe=test.alpha_safe / divisor)
 
 

@@ -7,7 +7,7 @@ from functools import partial
 import numpy as np
 from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.message import Message
-from sluice_core.rules_version import CURRENT_RULES, UNIT_RULES
+from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.types import Verdict, Window
 
 from sluice_judge.assumptions import is_safety_withheld
@@ -63,7 +63,7 @@ def update(
     later = update_all([(get_overall_test(test, evidence), evidence, window)])[0]
     if later is evidence:
         return later
-    if now is not None and rules >= UNIT_RULES:
+    if now is not None and rules >= SIXTH_RULES:
         later = count_days(get_overall_test(test, evidence), evidence, later, window, now)
     return note_unpaired(test, judge_segments(test, evidence, later, window), window)
 

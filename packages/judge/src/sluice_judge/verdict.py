@@ -2,7 +2,7 @@
 
 from sluice_core.api.metric import PAIRED_ONLY
 from sluice_core.message import Message
-from sluice_core.rules_version import UNIT_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Verdict
 
 from sluice_judge.assumptions import describe_bursts, describe_change, describe_scope
@@ -38,7 +38,7 @@ def estimate_effect(test: GateHypotheses, evidence: Evidence) -> Effect:
 def _needs_tally(test: GateHypotheses, evidence: Evidence) -> bool:
     """Return whether the counts alone do not give the gate's bounds."""
     paired = evidence.paired
-    if test.kind in PAIRED_ONLY or paired is None or paired.rules < UNIT_RULES:
+    if test.kind in PAIRED_ONLY or paired is None or paired.rules < SIXTH_RULES:
         return test.kind in PAIRED_ONLY
     return (
         evidence.looks_once

@@ -9,7 +9,7 @@ from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.backtest import Backtest, BacktestSums
 from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.phase import IDLE_PHASES, Phase
-from sluice_core.rules_version import UNIT_RULES
+from sluice_core.rules_version import FIRST_RULES
 from sluice_core.tally import TallyQuery
 from sluice_core.types import Action, ActionVerb, Difference, Routes, SignOff
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint, parse_status
@@ -186,7 +186,7 @@ class Deployment:
         """Request an action, possibly from an outdated page. A `released` client sends no keys."""
         verb, now = ActionVerb(verb), self._oracle.attempt.show(self.status)
         status, view = [*self._pages, (self.status, now)][-age - 1 :][0]
-        has_keys = client == "current" and self.last.seen.rules > UNIT_RULES
+        has_keys = client == "current" and self.last.seen.rules > FIRST_RULES
         revision = status.stable if verb is ActionVerb.UNDO else status.candidate or status.stable
         name = revision.name if revision else "unknown"
         action = Action(
@@ -346,7 +346,7 @@ class Deployment:
             is_asking = any(one.approval or one.preview for one in plan[status.step :][:1])
             is_held = status.pause or status.waiting or self._spec.suspend
             if is_held or (is_asking and status.on_trial):
-                if status.on_trial and self.last.seen.rules > UNIT_RULES:
+                if status.on_trial and self.last.seen.rules > FIRST_RULES:
                     self._report.expect("9 reason", any(one.blocking for one in status.holds))
                 self._report.counts["settles"] += 1
                 return

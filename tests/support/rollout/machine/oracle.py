@@ -16,7 +16,7 @@ from dataclasses import replace
 
 from sluice_core.clearance import Effect
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
-from sluice_core.rules_version import PROOF_RULES, UNIT_RULES
+from sluice_core.rules_version import FIRST_RULES, PROOF_RULES
 from sluice_core.types import Action, ActionVerb, Revision, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.revision import build_revision
@@ -67,7 +67,7 @@ class Oracle:
             self._check_undo(done, action)
         if after.stable != before.stable:
             self._follow_stable(done)
-        if seen.rules > UNIT_RULES:
+        if seen.rules > FIRST_RULES:
             self._check_status(done)
         self._check_withholding(done, action)
 
@@ -186,7 +186,7 @@ class Oracle:
             return
         if not has_nowhere_to_go:
             self._expect("7 harm", is_leaving)
-        elif not is_leaving and done.seen.rules > UNIT_RULES:
+        elif not is_leaving and done.seen.rules > FIRST_RULES:
             is_shown = any(one.kind == "Finding" for one in (*after.holds, *after.waivers))
             self._expect("9 holds", is_shown, "harm during the failover of a server")
 

@@ -67,7 +67,8 @@ def test_a_stored_backtest_without_days_keeps_its_harm_but_promotes_nothing_now(
     assert now == before or Phase.PROMOTING in before
 
 
-def test_a_record_with_later_rules_is_refused():
+@pytest.mark.parametrize("rules", [2, 5, CURRENT_RULES + 1])
+def test_a_record_with_unknown_rules_and_no_result_is_refused(rules):
     entry = read_runs()["amounts"][0]
-    with pytest.raises(ValueError, match="upgrade Sluice"):
-        entry_from_dict(entry | {"seen": entry["seen"] | {"rules": CURRENT_RULES + 1}})
+    with pytest.raises(ValueError, match=f"unknown version {rules}"):
+        entry_from_dict(entry | {"seen": entry["seen"] | {"rules": rules}})

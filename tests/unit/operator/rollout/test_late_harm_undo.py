@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.api.compatibility import Compatibility
-from sluice_core.rules_version import LEFT_OUT_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import ActionVerb, Difference
 from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.rollout.conditions import build_attempt_conditions
@@ -77,7 +77,7 @@ def test_late_harm_restores_the_previous_model_once():
 def test_earlier_rules_only_report_late_harm():
     rollout, _, _ = promote_harmful()
     done = next(one for one in rollout.wait(20 * DAY).passes if one.decision.status.going_back)
-    status = decide(done.spec, done.before, replace(done.seen, rules=LEFT_OUT_RULES)).status
+    status = decide(done.spec, done.before, replace(done.seen, rules=SIXTH_RULES)).status
     assert (status.phase, status.follow_up.harm_proven) == ("Healthy", True)
 
 

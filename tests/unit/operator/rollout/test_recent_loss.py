@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.rules_version import SERVER_RULES
+from sluice_core.rules_version import FIRST_RULES
 from sluice_core.types import ActionVerb, Verdict
 from sluice_judge.pairs.update import update_pairs
 from support.rollout.pairs import ACCURACY, CLASSIFY, DAY, DETECT, Rollout, build_pairs
@@ -70,7 +70,7 @@ def test_immature_labels_do_not_overturn_a_promotion():
 def test_earlier_rules_ignore_immature_labels():
     state = roll_out(build(bad_days=(40, 120))).status.gates["quality"]
     tally = replace(state.evidence.paired.tally, is_recount=True)
-    earlier = update_pairs(state.test, state.evidence, tally, 0.0, SERVER_RULES - 1)
+    earlier = update_pairs(state.test, state.evidence, tally, 0.0, FIRST_RULES)
     assert earlier.paired.recent_loss is None
 
 

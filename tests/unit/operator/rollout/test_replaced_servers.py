@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.phase import Outcome, Phase
-from sluice_core.rules_version import SERVER_RULES
+from sluice_core.rules_version import FIRST_RULES
 from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.server_limits import describe_identity
 from sluice_operator.rollout.decide import decide
@@ -67,7 +67,7 @@ def step(before, *found, **changes):
 def test_a_reused_url_is_neither_an_undo_target_nor_a_fallback(history, is_intact):
     before = idle(*history)
     assert step(before, actions=UNDO).going_back == (step(before).standby == BLUE) == is_intact
-    assert step(before, actions=UNDO, rules=SERVER_RULES - 1).going_back
+    assert step(before, actions=UNDO, rules=FIRST_RULES).going_back
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.phase import Phase
-from sluice_core.rules_version import CURRENT_RULES, SERVER_RULES
+from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES
 from sluice_core.types import Action, ActionVerb
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -138,7 +138,7 @@ def test_a_relayed_shadow_reports_missing_pairs(tmp_path, rows, cause):
 def test_opening_other_paths_runs_no_steps_and_renames_no_stored_revision():
     opened = OLD | {"request": {"otherPaths": ["/"]}}
     assert prepare(opened).phase is Phase.PROMOTING
-    assert prepare(opened, SERVER_RULES - 1).phase is not Phase.PROMOTING
+    assert prepare(opened, FIRST_RULES).phase is not Phase.PROMOTING
     assert prepare(opened).candidate.name == "churn-e44ff7b9"  # as in 0.3.0
 
 

@@ -6,7 +6,7 @@ from datetime import timedelta
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, message_to_dict
 from sluice_core.phase import Outcome, Phase
-from sluice_core.rules_version import HOLD_RULES, PROOF_RULES, SEASON_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Observation
 from sluice_judge.pair_evidence import Concern
 
@@ -29,7 +29,7 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
     """A finding pauses the rollout, and stable serves all requests until it is gone or accepted."""
     reason = status.pause.reason if status.pause else None
     is_running = status.on_trial and status.phase is not Phase.PREPARING and not status.going_back
-    keeps_pause = reason is PauseReason.STEP and seen.rules >= HOLD_RULES
+    keeps_pause = reason is PauseReason.STEP and seen.rules >= SIXTH_RULES
     if is_running and _has_loss_without_deadline(spec, status, seen):
         return _pause_for(find_findings(spec, status), replace(status, pause=None), seen)
     if not is_running or not (keeps_pause or reason in _REPLACED_PAUSES | CONCERN_PAUSES):
@@ -48,7 +48,7 @@ def hold_on_trade_off(spec: Spec, status: Status, seen: Observation) -> RuleResu
 def _has_loss_without_deadline(spec: Spec, status: Status, seen: Observation) -> bool:
     """Return whether a loss must replace the pause of a step, so that its time limit starts."""
     awaits_user = status.pause_reason in {PauseReason.STEP, PauseReason.UNAPPROVED}
-    is_serving = SEASON_RULES <= seen.rules < PROOF_RULES and status.weight > 0
+    is_serving = seen.rules == SIXTH_RULES and status.weight > 0
     return (
         awaits_user and is_serving and Concern.PERIOD_LOSS in find_findings(spec, status).values()
     )
@@ -60,7 +60,7 @@ def _find_overdue_loss(
     losses = {gate: one for gate, one in concerns.items() if one is Concern.PERIOD_LOSS}
     pause = status.pause if status.pause_reason in CONCERN_PAUSES else None
     is_late = pause and seen.now - pause.since >= PERIOD_LOSS_LIMIT
-    can_return = HOLD_RULES <= seen.rules < PROOF_RULES and not status.stable_away
+    can_return = seen.rules == SIXTH_RULES and not status.stable_away
     is_serving = status.weight > 0 and not (spec.is_external or status.manual_pause or spec.suspend)
     if not (losses and is_late and can_return and is_serving):
         return None

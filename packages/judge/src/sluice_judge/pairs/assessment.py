@@ -7,7 +7,7 @@ from statistics import NormalDist
 
 import numpy as np
 from sluice_core.api.metric import Metric
-from sluice_core.rules_version import PROOF_RULES, SEASON_RULES
+from sluice_core.rules_version import PROOF_RULES, SIXTH_RULES
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
@@ -124,7 +124,7 @@ def describe_coverage(test: GateHypotheses, evidence: Evidence) -> str:
 def _describe_coverage(usable: UsableTally, rules: int) -> str:
     extent, days = usable.tally.extent, usable.timeline.days
     if extent is None:
-        return _describe_shadow(usable, rules)
+        return _describe_shadow(usable)
     parts = [format_count(extent.groups, "group")] if extent.groups else []
     if days:
         which = " with positives" if usable.measure.only_positives else " with labels"
@@ -143,18 +143,18 @@ def _lacks_seasons(usable: UsableTally, rules: int) -> bool:
     """Return whether a table lacks a month. Days that are alike show nothing about other months."""
     extent, starts = usable.tally.extent, usable.timeline.starts
     assert extent
-    if rules < SEASON_RULES:
+    if rules < SIXTH_RULES:
         return usable.sample.units.varies_by_day and extent.last_day - extent.first_day < _YEAR
     months = (extent.first_day + starts).astype("datetime64[D]").astype("datetime64[M]")
     return 0 < len(np.unique(months.astype(int) % _MONTHS)) < _MONTHS
 
 
-def _describe_shadow(usable: UsableTally, rules: int) -> str:
+def _describe_shadow(usable: UsableTally) -> str:
     tally = usable.tally
     if not (usable.counts_units and tally.cohorts):  # a checkpoint can lack the sums
         return ""
     if usable.timeline.days > 2:  # noqa: PLR2004 - shorter times are given in hours
-        is_short = rules >= SEASON_RULES and usable.timeline.days < _YEAR
+        is_short = usable.timeline.days < _YEAR
         return f"the rows cover {usable.timeline.days} days" + _OTHER_SEASONS * is_short
     labelled = usable.sample.cohorts[:, 0].nonzero()[0]
     seconds = tally.newest + table.SHORTEST_COHORT_SECONDS
@@ -265,7 +265,7 @@ def _describe_lack(
         return need + _IGNORE_TIME
     if not usable.tally.extent.days:
         return f"minDays requires rows from {test.min_days} days, with a named time column"
-    if evidence.paired.rules >= SEASON_RULES and usable.timeline.strays:
+    if evidence.paired.rules >= SIXTH_RULES and usable.timeline.strays:
         need += f"; days with under {STRAY_SHARE:.0%} of the largest day's labels do not count"
     return need
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 from math import sqrt
 
 import numpy as np
-from sluice_core.rules_version import SERVER_RULES
+from sluice_core.rules_version import SIXTH_RULES
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.hypothesis import GateHypotheses
@@ -34,7 +34,7 @@ def find_recent_loss(
 ) -> RecentLoss | None:
     """Return the latest period in which immature labels show a loss beyond the margin, if any."""
     measure, tally = mature.measure, mature.tally
-    if paired.rules < SERVER_RULES or tally.extent or measure.by_class or not measure.needs_labels:
+    if paired.rules < SIXTH_RULES or tally.extent or measure.by_class or not measure.needs_labels:
         return None
     is_young = find_ages(tally, len(mature.sums)) < test.maturity
     if not (test.maturity and mature.sums[is_young, table.RECEIVED].any()):

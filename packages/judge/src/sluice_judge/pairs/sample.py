@@ -6,7 +6,7 @@ from functools import cached_property
 from typing import Self
 
 import numpy as np
-from sluice_core.rules_version import LEFT_OUT_RULES, SEASON_RULES, UNIT_RULES
+from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.tally import Tally
 from sluice_core.text import to_one_line
 from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
@@ -69,8 +69,8 @@ class UsableTally:
     ) -> Self:
         """Return the tally of a gate's evidence, with the days and groups that its rules count."""
         usable = cls(test, paired.tally, paired.earlier_loss, effects)
-        usable.counts_units = paired.rules >= UNIT_RULES
-        usable._checks_left_out = paired.rules >= LEFT_OUT_RULES and paired.tally.extent is not None
+        usable.counts_units = paired.rules >= SIXTH_RULES
+        usable._checks_left_out = usable.counts_units and paired.tally.extent is not None
         usable.checks_plain = not paired.accepts_limits
         if usable.checks_plain and paired.tally.plain:
             found = table.to_matrix(paired.tally.plain, len(usable.sums), WIDTH)
@@ -118,8 +118,7 @@ class UsableTally:
         units = choice.choose(self.tally, self._used, paired)
         if not units.looks_once:
             return replace(self.sample, units=units)
-        has_periods = Unit.DAY in units.losses and not self.measure.subtracts_values
-        if has_periods and paired.rules >= SEASON_RULES:
+        if Unit.DAY in units.losses and not self.measure.subtracts_values:
             units = replace(units, periods=self.timeline.losses)
         return replace(self.sample, units=units, design_effect=1.0, values_effect=1.0)
 

@@ -3,7 +3,6 @@
 from dataclasses import dataclass, replace
 
 import numpy as np
-from sluice_core.rules_version import SEASON_RULES
 from sluice_core.tally import Tally
 
 from sluice_judge.e_values import BoolArray, FloatArray
@@ -96,8 +95,7 @@ class UnitChoice:
     def choose(self, tally: Tally, used: FloatArray, paired: PairEvidence) -> Units:
         """Return the units, given the usable cohorts."""
         if tally.extent:
-            strays = self._timeline.strays if paired.rules >= SEASON_RULES else 0
-            units = self._count_table_days(strays, has_times=bool(tally.days))
+            units = self._count_table_days(self._timeline.strays, has_times=bool(tally.days))
         else:
             units = self._count_shadow_days(tally, used, is_known=paired.varies_by_day)
         if not tally.users:

@@ -5,7 +5,7 @@ from math import isclose, log
 
 import numpy as np
 from sluice_core.api.default_gates import MIN_LABELS
-from sluice_core.rules_version import UNIT_RULES
+from sluice_core.rules_version import SIXTH_RULES
 
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
@@ -56,7 +56,7 @@ def _withhold_harm(test: GateHypotheses, proof: Proof) -> Proof:
 
 def is_harm_withheld(test: GateHypotheses, evidence: Evidence) -> bool:
     """Return whether the rows show harm, but cover too few days to prove it."""
-    if evidence.paired is None or evidence.paired.rules < UNIT_RULES:
+    if evidence.paired is None or evidence.paired.rules < SIXTH_RULES:
         return False
     share = evidence.e_harm * get_overall_test(test, evidence).alpha_harm
     return isclose(share, _WITHHELD) or bool(find_suspected_segment(test, evidence))

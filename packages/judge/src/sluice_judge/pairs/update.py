@@ -8,7 +8,7 @@ from math import exp, log, sqrt
 from typing import Any
 
 import numpy as np
-from sluice_core.rules_version import CURRENT_RULES, SEASON_RULES
+from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.tally import Tally
 from sluice_core.types import Pairs, Verdict
 
@@ -142,7 +142,7 @@ def _find_problem(
 ) -> LabelProblem | None:
     """A table has its own check, which also covers numbers and many classes."""
     total = usable.sums[usable.selection.usable].sum(axis=0)
-    is_checked = paired.rules >= SEASON_RULES and not paired.tally.extent
+    is_checked = paired.rules >= SIXTH_RULES and not paired.tally.extent
     if is_checked and are_inverted(paired.tally, total, usable.effects[0]):
         return LabelProblem.INVERTED
     return LabelProblem.SELECTIVE if usable.hides_loss(test) else usable.selection.problem
