@@ -15,6 +15,7 @@ from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.file_reader import _read_file
 from sluice.services.labels.incremental.progress import Progress
 from sluice.services.labels.outcome_files import read_labels
+from sluice.services.labels.outcomes import build_labels
 from sluice_base.errors import CodedError
 from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_column
@@ -22,6 +23,7 @@ from sluice_components.table.format import TableFormat
 from sluice_components.table.read import read_table
 from sluice_components.table.stream import iter_pieces
 from sluice_ledger.label_parser import LabelParser, parse_number, refusal_reason
+from sluice_ledger.pair_spelling import PairSpelling
 from sluice_package.portable.time_text import parse_written_time
 from sluice_package.schema import ColumnType
 from support.compare import build_rows
@@ -124,6 +126,20 @@ def test_every_command_refuses_a_cell_in_another_unit(tmp_path, read, cells):
 def test_a_point_that_may_separate_thousands_is_refused(tmp_path, read):
     with pytest.raises((CodedError, InvalidInputError), match=r"'2\.400'.*ambiguous"):
         read(write(tmp_path / "rows.csv", ["870", "2.400", "15"]))
+
+
+def test_labels_from_python_are_read_like_a_file():
+    labels = build_labels(["a", "b"], pd.Series(["$4,210.50", "$7"]), 0, correct=False, by="")
+
+    assert [one.label for one in labels] == ["4210.50", "7"]
+
+
+@pytest.mark.parametrize(
+    ("stable", "candidate", "label", "spelled"),
+    [("gold", "iron", "Gold", "gold"), ("iron", "gold", "GOLD", "gold"), ("a", "A", "A", "A")],
+)
+def test_capitals_do_not_hide_a_loss_if_no_classes_are_declared(stable, candidate, label, spelled):
+    assert PairSpelling(None, None).spell_label(stable, candidate, label) == spelled
 
 
 def test_uploaded_classes_survive_their_notation(tmp_path):

@@ -65,7 +65,7 @@ class Outcomes(ClientBase):
 
         Raises:
             InvalidInputError: The arguments cannot be matched, and nothing was stored. Or some
-                labels are not classes of the model or conflict with earlier ones, and the others
+                labels have the wrong type or conflict with earlier ones, and the others
                 were stored.
         """
         from sluice.services.installation.ledger_access import open_target_ledger

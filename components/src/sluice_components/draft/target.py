@@ -10,6 +10,7 @@ from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
 from sluice_components.errors import TargetError
+from sluice_components.table.layout import respell_header
 from sluice_components.table.profile import ColumnProfile, TableProfile
 
 _USUAL_NAME: Final = re.compile(
@@ -69,6 +70,9 @@ def find_target(profile: TableProfile, name: str | None) -> ColumnProfile:
         )
     if name is None:
         return _guess_target(profile.columns)
+    columns = dict(
+        zip(respell_header(list(columns), [name.strip()]), columns.values(), strict=True)
+    )
     if name.strip() not in columns:
         inner = [column for column in columns if column.endswith(f".{name.strip()}")]
         near = inner or get_close_matches(name, columns, n=1)

@@ -5,18 +5,17 @@ from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_ledger.label_parser import LabelParser, are_codes
 
 from sluice_components.model_inputs import class_text
 
 
 def find_places(values: Iterable[Any], classes: Sequence[Any]) -> NDArray[np.intp]:
     """Return the index of each value's class, or -1. An exact spelling takes precedence."""
-    exact = {class_text(one): place for place, one in enumerate(classes)}
-    loose = {_normalize(text): place for text, place in exact.items()}
-    loose = loose if len(loose) == len(exact) else {}
-    found = [exact.get(text, loose.get(_normalize(text), -1)) for text in map(class_text, values)]
-    return np.array(found, dtype=np.intp)
+    names = tuple(map(class_text, classes))
+    parser = LabelParser(names, are_texts=are_codes(names))
+    places = {name: place for place, name in enumerate(names)} | {None: -1}
+    return np.array([places[parser.find_class(class_text(one))] for one in values], dtype=np.intp)
 
 
 def respell_classes(own: Sequence[Any], previous: Sequence[str]) -> tuple[str, ...]:
@@ -25,8 +24,3 @@ def respell_classes(own: Sequence[Any], previous: Sequence[str]) -> tuple[str, .
     if sorted(places) != list(range(len(previous))) or {*map(class_text, own)} == {*previous}:
         return ()
     return tuple(previous[place] for place in places)
-
-
-def _normalize(text: str) -> str:
-    word = text.strip().lower()
-    return "1" if word in TRUE else "0" if word in FALSE else word

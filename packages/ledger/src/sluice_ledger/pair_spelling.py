@@ -32,6 +32,8 @@ class PairSpelling:
         """Return a row's label, given both predictions as they were recorded."""
         if label is None:
             return None
+        if not (self._stable and self._candidate):  # `Refund` for `refund` would hide who is right
+            label = _match_case(label, (stable, candidate))
         if is_right(stable, label, self._stable):
             return stable
         if is_right(candidate, label, self._candidate):
@@ -42,6 +44,13 @@ class PairSpelling:
             return self._renamed.get(known, known)
         parser = self._stable if self._stable and self._stable.classes else None
         return spell_label(stable, label, parser).strip()
+
+
+def _match_case(label: str, predictions: tuple[str, str]) -> str:
+    key = label.strip().casefold()
+    if label.strip() in predictions:
+        return label
+    return next((one for one in predictions if one.casefold() == key), label)
 
 
 def _find_class(parser: LabelParser | None, label: str) -> str | None:

@@ -9,9 +9,12 @@ from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
 import pandas as pd
+import pyarrow as pa
 from sluice_client import Submission
 from sluice_client.v2 import to_json_value
 from sluice_components.predict.batch_revision import rank_label
+from sluice_components.table.format import TableFormat
+from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_ledger.batch import MAX_REPORTED, BatchResult, explain_expiry
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_parser import labels_agree
@@ -20,6 +23,7 @@ from sluice_ledger.validation import validate_records
 
 from sluice.errors import InvalidInputError
 from sluice.services.labels.file_submission import warn_about_classes
+from sluice.services.labels.table_file import to_plain_outcomes
 from sluice.services.messages.notices import warn
 from sluice.services.tables.frames import simplify_column
 
@@ -39,17 +43,18 @@ def build_labels(
     Raises:
         InvalidInputError: The values cannot be paired, or one is invalid.
     """
+    rows = _pair(request_id, label=label, row=row)
     labels = [
         Label(
             request_id=_format_id(one["request_id"], "request_id"),
             row=one["row"],
-            label=canonical_text(one["label"]),
+            label=text,
             at=time.time(),
             correction=correct,
             by=by,
             deployment=deployment,
         )
-        for one in _pair(request_id, label=label, row=row)
+        for one, text in zip(rows, _format_labels([one["label"] for one in rows]), strict=True)
     ]
     first: dict[tuple[str, int], str] = {}
     for one in labels:
@@ -62,6 +67,19 @@ def build_labels(
                 code="ConflictingLabels",
             )
     return _require_valid(labels)
+
+
+def _format_labels(labels: list[Any]) -> list[str]:
+    """Read a column of text like that of a file, in which a number may be `$1,182.84`."""
+    texts = list(map(canonical_text, labels))
+    if not all(isinstance(one, str) for one in labels):
+        return texts
+    try:
+        cells = pa.chunked_array([texts], pa.string())
+    except UnicodeError:  # the validation names such a label
+        return texts
+    numbers = OutcomeNumbers(lambda: [cells], TableFormat(missing=()))
+    return list(to_plain_outcomes(numbers, cells, lambda at: f"label {at}:").to_pylist())
 
 
 def build_events(
