@@ -38,6 +38,15 @@ def test_a_label_that_is_another_name_for_a_class_is_refused():
         compare(TOPICS.assign(y=TOPICS.y.replace("sport", "sports")), objective="classify")
 
 
+def test_a_second_spelling_of_some_labels_is_refused_unless_it_is_rare():
+    def misspell(rows):
+        return TOPICS.assign(y=TOPICS.y.mask(rows & (TOPICS.y == "news"), "newss"))
+
+    with pytest.raises(InvalidInputError, match="'newss' seems to be another name"):
+        compare(misspell(LATE))
+    assert compare(misspell(TOPICS.index < 60)).verdict == "Harm"
+
+
 @pytest.mark.parametrize("suffix", ["csv", "parquet"])
 def test_codes_that_are_equal_as_numbers_stay_distinct(tmp_path, suffix):
     rows = TOPICS.replace({"arts": "3.2", "news": "3.20", "sport": "4.5"})

@@ -216,6 +216,7 @@ UNDATED = ROWS[["y", "old", "new"]]
         ("date", THREE_DAYS),
         ("Fecha", THREE_DAYS.dt.strftime("%d/%m/%Y")),
         ("created_at", THREE_DAYS.astype("datetime64[s]").astype(int)),
+        ("ds", 20_260_314 + ROWS.index % 3),
         ("ORDER_DATE", 46_095 + ROWS.index % 3),
     ],
 )

@@ -1,5 +1,6 @@
 """Reads the labels of a backtest as the classes or numbers that the models predict."""
 
+from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
@@ -7,7 +8,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_judge.pairs.rows import UNKNOWN_CLASS, is_comparable
-from sluice_ledger.label_parser import LabelParser, are_codes
+from sluice_ledger.label_parser import LabelParser, are_codes, describe_renamed
 from sluice_package.portable.problems import format_names
 from sluice_package.schema import Column, ColumnType
 
@@ -29,11 +30,21 @@ class Labels(NamedTuple):
     invalid: Mask
     expected: str
     """What a valid label is, with an invalid example unless the column is personal."""
+    texts: Values | None = None
+    """The labels as they are written, if messages may show them."""
 
     @property
     def unknown(self) -> Mask:
         """The labels of a class that none of the models has."""
         return self.known & ~is_comparable(self.values)
+
+    def describe_renamed(self, predictions: Values, kept: Mask) -> str:
+        """Describe an unknown class of the kept rows that seems to mean a known one."""
+        names = (
+            self.values if self.texts is None else np.where(self.unknown, self.texts, self.values)
+        )
+        pairs = Counter(zip(predictions.tolist(), names[kept], strict=True))
+        return describe_renamed(pairs, set(names[self.unknown]))
 
 
 def list_label_columns(models: Sequence[ModelRows]) -> list[str]:
@@ -63,7 +74,7 @@ def read_labels(name: str, models: Sequence[ModelRows], read: ReadColumn) -> Lab
         labels = _read_classes(read(name, ColumnType.STRING), classes, column)
         if name == target.name or not (labels.invalid | labels.unknown).any():
             return labels
-    numbers, known, invalid, expected = _read_numbers(read(name, ColumnType.FLOAT), column)
+    numbers, known, invalid, expected, _ = _read_numbers(read(name, ColumnType.FLOAT), column)
     texts = np.array(["0", "1", ""], dtype=object)[np.where(known, numbers > target.above, 2)]
     return Labels(texts, known, invalid, expected)
 
@@ -91,7 +102,8 @@ def _read_classes(cells: Converted, classes: Sequence[str], column: Column) -> L
     invalid = ~known & np.asarray(pc.not_equal(texts, ""))
     is_odd = invalid if invalid.any() else values == UNKNOWN_CLASS
     expected = f"one of {format_names(classes)}" + _quote(texts.filter(is_odd), column)
-    return Labels(values, known, invalid, expected)
+    written = None if column.personal else np.array(names, dtype=object)[places]
+    return Labels(values, known, invalid, expected, written)
 
 
 def _quote(invalid: pa.ChunkedArray, column: Column) -> str:

@@ -8,11 +8,9 @@ from typing import Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sluice_judge.pairs.rows import UNKNOWN_CLASS
 from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.flaws import list_flaws
-from sluice_ledger.label_parser import describe_renamed
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import read_objective
 from sluice_package.variation import DAY, HOUR
@@ -266,8 +264,7 @@ class RowSelection:
     def _check_labels(self, labels: Labels, predictions: Values) -> None:
         if count := int(labels.unknown[self.kept].sum()):
             text = f"The label of {format_count(count, 'row')} is not {labels.expected}"
-            pairs = Counter(zip(predictions.tolist(), labels.values[self.kept], strict=True))  # noqa: PD011 - not pandas
-            if problem := describe_renamed(pairs, {UNKNOWN_CLASS}):
+            if problem := labels.describe_renamed(predictions, self.kept):
                 self.prevent_verdict(f"{text}, and {problem}. Correct these labels.")
             else:
                 self.notes.append(f"{text}. The gates leave out these errors of both models.")

@@ -19,6 +19,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
+from difflib import SequenceMatcher
 from functools import lru_cache, partial
 from math import isfinite
 from unicodedata import normalize
@@ -40,6 +41,8 @@ _NO_VALUE = re.compile(
     r"\\N|#?N/?A|<NA>|NaN|NaT|\(?null\)?|None|nil|pending|unlabell?ed|tbd|[-?.\s]*", re.IGNORECASE
 )
 _MIN_RENAMED = 5
+_MIN_MISSPELT, _ALIKE = 0.05, 0.8
+"""A class has a second spelling if this share of its labels has a name that is this similar."""
 _SHOWN = 20
 """Maximum number of classes listed in a message."""
 
@@ -253,12 +256,21 @@ def describe_renamed(pairs: Mapping[tuple[str, str], int], unknown: Collection[s
         labels[label] += rows
     for (prediction, label), rows in sorted(pairs.items()):
         is_usual = label in unknown and rows >= _MIN_RENAMED and 2 * rows > labels[label]
-        if is_usual and _MIN_RENAMED * labels[prediction] < rows:
+        if not is_usual:
+            continue
+        is_misspelt = rows >= _MIN_MISSPELT * labels[prediction] and _look_alike(label, prediction)
+        if is_misspelt or _MIN_RENAMED * labels[prediction] < rows:
             return (
                 f"the label {label!r} seems to be another name for the class {prediction!r}, which"
-                " is its usual prediction and has almost no labels"
+                " is its usual prediction"
             )
     return ""
+
+
+def _look_alike(one: str, other: str) -> bool:
+    """Names that differ in a digit, such as `tier 1` and `tier 2`, are different classes."""
+    has_same_digits = re.findall(r"\d+", one) == re.findall(r"\d+", other)
+    return has_same_digits and SequenceMatcher(None, one.lower(), other.lower()).ratio() >= _ALIKE
 
 
 def is_lacked_class(

@@ -100,10 +100,11 @@ def test_a_split_omits_only_the_classes_that_both_revisions_lack(read, compariso
 
 
 @pytest.mark.parametrize("query", [PAIRED, SPLIT], ids=["paired", "split"])
-def test_another_name_for_a_known_class_holds_the_gate(read, query):
-    window = read(query, TOPICS.assign(y=TOPICS.y.replace("sport", "sports")))
+@pytest.mark.parametrize(("name", "rows"), [("games", IS_NEW | ~IS_NEW), ("sports", IS_NEW)])
+def test_another_name_for_a_known_class_holds_the_gate(read, query, name, rows):
+    window = read(query, TOPICS.assign(y=TOPICS.y.mask(rows & (TOPICS.y == "sport"), name)))
 
-    assert "'sports'" in window.error
+    assert repr(name) in window.error
 
 
 def test_a_third_label_beside_two_classes_counts_as_missing(read):

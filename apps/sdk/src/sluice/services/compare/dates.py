@@ -117,7 +117,9 @@ def _holds_dates(name: str, cells: pa.ChunkedArray, stated: TableFormat) -> bool
         return False
     text = clean_text(to_text(cells), stated.missing)
     signs = DateEvidence.count(text)
-    is_named = is_time_name(name) and not is_quantity_name(name)
+    is_named = (is_time_name(name) or fold_name(name) in _PLAIN_NAMES) and not is_quantity_name(
+        name
+    )
     if not (
         is_named or signs.year_first >= needed or pc.all(pc.match_substring(text, "/")).as_py()
     ):
