@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pandas as pd
 import pytest
 from sklearn.metrics import log_loss
+from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.project import draft_project
 from sluice_components.errors import TargetError
 from sluice_components.project.checks import Acceptance
@@ -565,3 +566,16 @@ def test_the_regressor_learns_a_small_noisy_table_in_any_unit(tmp_path, unit):
     model = build_estimator(project.estimator, 7).fit(known[["a", "b", "c"]], known["visits"])
 
     assert model.score(unseen[["a", "b", "c"]], unseen["visits"]) > 0.15
+
+
+def test_spreadsheet_dates_and_a_target_in_capitals_are_recognized(tmp_path):
+    rows = [
+        {"DATE": str(45_300 + at // 2), "NIGHTS": one["nights"], "BACK": one["back"]}
+        for at, one in enumerate(PATIENTS)
+    ]
+
+    project, _ = draft(tmp_path, rows, "back")
+    profile = profile_table([TableFile.from_path(tmp_path / "table.csv")], TableFormat())
+
+    assert project.target.column == "BACK"
+    assert recognize_times(profile, "BACK").columns[0].type == "timestamp"
