@@ -14,7 +14,7 @@ from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
 from sluice.services.features.store_access import complete_views
 from sluice.services.installation.target import Target
-from sluice.services.server.views import fill_on_resolve, refill_views
+from sluice.services.server.views import fill_on_resolve, refill_regularly, refill_views
 from sluice_components.project.load import load_project
 from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -23,6 +23,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import NAMESPACE, PENDING_AUDIT, Home
 from support.cli.command_line import sluice
 from support.data.people import ERASED, write_people
+from support.eventually import eventually
 from support.features.projects import PROJECT, build_deployment, write_package, write_project
 from support.ledger.rows import served
 
@@ -168,13 +169,14 @@ def test_local_mode_fills_old_copies_again_except_a_replay(shop, tmp_path, monke
     with (shop / "payments.csv").open("a") as file:
         file.write("3,2024-01-02T11:00:00,1\n")
 
-    def refill():
-        refill_views(shop / ".sluice", shop / "build/sluice")
+    def read():
         return [(view.keys, view.state) for view in client.features()]
 
-    assert refill() == [(1, "stale"), (2, "ok")]
+    refill_views(shop / ".sluice", shop / "build/sluice")
+    assert read() == [(1, "stale"), (2, "ok")]
     monkeypatch.setattr("sluice.services.server.views.REFILL_SECONDS", 0)
-    assert refill() == [(1, "stale"), (3, "ok")]
+    with refill_regularly(shop / ".sluice", shop / "build/sluice"):
+        eventually(lambda: read() == [(1, "stale"), (3, "ok")], within=30)
 
 
 @pytest.mark.slow
