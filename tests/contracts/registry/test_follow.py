@@ -348,15 +348,24 @@ def test_a_reregistered_model_is_read_again(registry, mlflow):
 
 
 @both
+def test_a_version_number_does_not_bring_a_rolled_back_version_back(laptop, mlflow):
+    mlflow.client.set_model_version_tag("churn", "1", "sluice.rollout.outcome", "Undone")
+    assert conditions(apply(laptop, uri("1")).run(2))["Stalled"]["reason"] == "VersionRejected"
+    assert history(ask(laptop, ActionVerb.RETRY).until(Phase.HEALTHY)) == ["1 Promoted"]
+
+
+@both
 def test_a_recreated_deployment_does_not_serve_a_rolled_back_version(laptop, mlflow):
     serve(laptop)
     mlflow.move(3)
     laptop.until(Phase.ROLLED_BACK).run(1)
     laptop.home.delete(NAME)
     assert laptop.run(5).home.deployments() == ()
-    apply(laptop).run(2).restart()
+    stalled = conditions(apply(laptop).run(2))["Stalled"]
+    assert_message(stalled["message"], "churn/3", "RolledBack", "default/")
+    laptop.restart()
     assert (laptop.run(2).status.phase, mlflow.champion) == (Phase.PENDING, 1)
-    assert_message(conditions(laptop)["Stalled"]["message"], "churn/3", "RolledBack", "default/")
+    assert conditions(laptop)["Stalled"]["reason"] == "VersionRejected"
     mlflow.move(1)
     assert history(laptop.until(Phase.HEALTHY)) == ["1 Promoted"]
 
@@ -377,7 +386,8 @@ def test_the_deployments_own_last_verdict_takes_precedence(laptop, mlflow, own, 
     tags["rollout.deployment"], tags["rollout.outcome"] = latest
     for key, value in tags.items():
         mlflow.client.set_model_version_tag("churn", "1", f"sluice.{key}", value)
-    assert conditions(apply(laptop).run(1))["FollowingAlias"]["reason"] == reason
+    is_rejected = conditions(apply(laptop).run(1))["Stalled"]["reason"] == "VersionRejected"
+    assert is_rejected == (reason == "VersionRejected")
 
 
 def test_tags_are_read_again_although_the_list_shows_no_move(registry, mlflow):

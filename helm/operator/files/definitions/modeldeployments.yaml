@@ -4632,6 +4632,10 @@ spec:
                   type: string
                   maxLength: 128
                 maxItems: 1000
+              retried:
+                description: The revision of the last Retry, for which earlier rollbacks no longer count.
+                type: string
+                maxLength: 128
               lastAction:
                 description: The last executed RolloutAction.
                 type: string

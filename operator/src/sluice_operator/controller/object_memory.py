@@ -147,7 +147,7 @@ class ObjectMemory(Memory):
             waiting=self.waiting,
             queries=result.queries,
             format_query=self.format_query,
-            stall=state.stall_reason,
+            stall=state.find_stall(result.decision.status),
             external=replace(
                 state.external,
                 conditions=state.external.conditions + outbox.conditions,

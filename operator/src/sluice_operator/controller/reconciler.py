@@ -136,6 +136,8 @@ class Dependencies:
     """Reads a namespace's retention period from its ledger. Unset if records are never deleted."""
     ledger_state: Callable[[Key], LedgerState] = lambda _key: LedgerState()
     """Returns the last result of `read_retention`, without blocking."""
+    find_rejection: Callable[[Spec, Status], str] = lambda *_: ""
+    """Returns `Observation.rejection` from a record other than the registry."""
 
     def registry_of(self, key: Key) -> RegistrySync:
         """Return the registry of one deployment."""
@@ -297,6 +299,7 @@ class Reconciler:
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
             alias_error=resolved.error,
+            rejection=deps.find_rejection(spec, state.status) or resolved.rejection,
             is_status_lost=_is_status_lost(body, state.status),
         )
         problems += (one.message for one in conditions if one.status is False)
@@ -343,6 +346,7 @@ class Reconciler:
             deleted=deleted,
             clearance=state.governed.clearance,
             barred=state.governed.barred,
+            rejection=state.external.rejection,
             sign_off=read_sign_off(self._clearances, key, spec, state, self._deps.clock()),
         )
         refused = reconcile(desired, memory, clients).refused

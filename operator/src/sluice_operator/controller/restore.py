@@ -256,6 +256,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         drift_since=parse_optional_time(plain.get("driftSince")),
         steady_since=parse_optional_time(plain.get("steadySince")),
         rejected=tuple(plain.get("rejected", ())),
+        retried=plain.get("retried", ""),
         last_action=plain.get("lastAction", ""),
         history=tuple(_parse_attempt(past) for past in plain.get("history", ())),
         message=restore_message(

@@ -14,6 +14,7 @@ from sluice_core.api.status import (
 )
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import VELERO_LABEL
+from sluice_core.message import get_code
 from sluice_core.types import Event
 from sluice_kube.interface import Plain
 from sluice_kube.resources import Kind, Object
@@ -25,6 +26,7 @@ from sluice_operator.controller.journal import JournalEncoder, JournalEntry
 from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.engine_failure import NO_FAILURE, EngineFailure
+from sluice_operator.rollout.rejections import VERSION_REJECTED
 from sluice_operator.rollout.status import Status
 
 START = "RolloutStarted"
@@ -82,6 +84,8 @@ class ExternalStatus:
     governance: GovernanceStatus | None = None
     is_resolving: bool = False
     """Whether the spec is not yet observed, so that `Healthy` is not mistaken for its outcome."""
+    rejection: str = ""
+    """See `Observation.rejection`."""
     alias_error: str = ""
     """Why no version was ever found for the spec."""
     is_status_lost: bool = False
@@ -266,9 +270,8 @@ class DeploymentState:
         """The spec used in the last pass."""
         return self.wanted.spec if self.wanted is not None else None
 
-    @property
-    def stall_reason(self) -> StallReason:
-        """Why the deployment cannot reach its desired state."""
+    def find_stall(self, decided: Status) -> StallReason:
+        """Return why the deployment cannot reach its desired state after a decision."""
         if self.external.is_status_lost:
             return StallReason(reason="StatusNotRestored", message=_STATUS_LOST)
         if self.wanted is not None and self.wanted.template_error:
@@ -281,6 +284,13 @@ class DeploymentState:
             return StallReason(reason="OutdatedCRD", message=message)
         if self.external.alias_error and not self.failure.text:
             return StallReason(reason="AliasUnresolved", message=self.external.alias_error)
+        return self._find_other_stall(decided)
+
+    def _find_other_stall(self, decided: Status) -> StallReason:
+        if get_code(decided.message) == VERSION_REJECTED:
+            retry = f"run `sluice rollout retry {decided.deployment}` to try it again"
+            message = f"{decided.message}. Specify another model, or {retry}"
+            return StallReason(reason=VERSION_REJECTED, message=message)
         for one in () if self.failure.text else self.external.conditions:
             if one.reason in {NOT_ENFORCED, NAME_TAKEN}:
                 return StallReason(reason=one.reason, message=one.message)

@@ -55,6 +55,7 @@ from sluice_operator.rollout.gates import (
     format_findings,
     with_baseline,
 )
+from sluice_operator.rollout.rejections import VERSION_REJECTED
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
@@ -135,7 +136,8 @@ class StatusView:
         spec, status, seen = self.spec, self.status, self.seen
         decided = format_message(status.message)
         message = _message(status, seen.serving, self.stall)
-        if status.phase is Phase.ROLLED_BACK and (advice := format_earlier_rejection(spec, status)):
+        is_rejected = status.phase is Phase.ROLLED_BACK and self.stall.reason != VERSION_REJECTED
+        if is_rejected and (advice := format_earlier_rejection(spec, status)):
             message = format_message(f"{message}. {advice}")
         if advice := describe_missing_requests(spec, status, seen.now):
             message = format_message(f"{message}. {advice}")
@@ -188,6 +190,7 @@ class StatusView:
             "driftSince": _optional(status.drift_since),
             "steadySince": _optional(status.steady_since),
             "rejected": list(status.rejected) or None,
+            "retried": status.retried or None,
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
             "gates": forecaster.list_gates() or before.get("gates"),

@@ -10,6 +10,7 @@ from contextlib import closing, nullcontext
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.governance.inputs import LedgerState
 from sluice_core.types import Event
@@ -105,6 +106,7 @@ class Controller:
         on_run: RunListener = ignore_run,
         open_ledger: OpenLedger | None = None,
         intervals: PollIntervals = POLL_INTERVALS,
+        find_rejection: Callable[[Spec, Status], str] = lambda *_: "",
     ) -> None:
         """`tell` receives every event, and is retried if it raises. `clock` must be monotonic."""
         self.tell = tell
@@ -149,6 +151,7 @@ class Controller:
             audit=self.audit,
             recording=self.recording,
             ledger_state=lambda _key: _read_ledger_state(home),
+            find_rejection=find_rejection,
             gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, intervals)

@@ -54,6 +54,8 @@ KINDS = (
 )
 PENDING_AUDIT = "audit-pending"
 """The folder of events that commands could not add to the audit log yet."""
+REJECTED = "rejected"
+"""The folder with the packages that each deployment has rolled back; see `rejected_packages`."""
 DIGESTS = "digests"
 """The folder with the digest of each revision's package; see `package_digests`."""
 RETENTION = "retention-days"
@@ -64,6 +66,7 @@ KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
     *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION, DIGESTS),
+    REJECTED,
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100

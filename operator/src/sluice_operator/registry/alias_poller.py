@@ -36,12 +36,12 @@ class Lookup:
     reason: str = ""
     message: str = ""
     tags: Mapping[str, str] = field(default_factory=dict)
-    """The tags of the version. Reliable only for a subscription with `needs_tags`."""
+    """The tags of the version. They can be outdated, unless the subscription has `needs_tags`."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Subscription:
-    """One deployment's subscription to an alias."""
+    """One deployment's subscription to an alias, or to the tags of a version."""
 
     alias: RegisteredModel
     digest: str
@@ -94,7 +94,7 @@ class AliasPoller:
         answer, failures = Lookup(), 0
         for group in groups.values():
             if failures < MAX_FAILURES:
-                first = max(group.values(), key=lambda one: one.needs_tags)
+                first = max(group.values(), key=lambda one: one.needs_tags or one.answer is None)
                 answer = _find_unchanged(first, listed) or self._look_up(first)
                 failures = failures + 1 if answer.reason == UNAVAILABLE else 0
                 for one in group.values():
@@ -114,9 +114,11 @@ class AliasPoller:
 
     def _look_up(self, wanted: Subscription) -> Lookup:
         try:
+            if wanted.alias.version:
+                return Lookup(tags=self._registry.get_tags(wanted.alias.name, wanted.alias.version))
             found = self._registry.get_alias(wanted.alias.name, wanted.alias.alias)
             version = self._read_version(wanted.alias, found, wanted.known)
-            return Lookup(version=version, tags=found.tags if wanted.needs_tags else {})
+            return Lookup(version=version, tags=found.tags)
         except NotRegisteredError as error:
             advice = "set the alias in the registry, or correct model.uri"
             return Lookup(reason=NOT_FOUND, message=f"{error}".rstrip(".") + f"; {advice}")
@@ -148,9 +150,10 @@ def _find_unchanged(
 ) -> Lookup | None:
     """Return the last result if the list of aliases confirms it."""
     name, alias = one.alias.name, one.alias.alias
-    if listed is None or alias.lower() == _UNLISTED_ALIAS:
+    if listed is None or one.answer is None or not alias or alias.lower() == _UNLISTED_ALIAS:
         return None
     if (name, alias) not in listed:
-        return one.answer if one.answer and one.answer.reason == NOT_FOUND else None
+        return one.answer if one.answer.reason == NOT_FOUND else None
     is_same = one.known is not None and one.known.uri == format_version(name, listed[name, alias])
-    return Lookup(version=one.known) if is_same and not one.needs_tags else None
+    is_current = is_same and one.answer.version == one.known and not one.needs_tags
+    return one.answer if is_current else None

@@ -8,7 +8,7 @@ from sluice_core.api.v1alpha1 import Ingress, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Revision
 
-from sluice_operator.registry.alias_poller import Lookup
+from sluice_operator.registry.alias_poller import NOT_FOUND, Lookup
 from sluice_operator.registry.uri import parse_alias, to_seldon_uri
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.revision import build_revision, use_revision
@@ -29,6 +29,8 @@ class ResolvedSpec:
     """Whether the first registry lookup for this spec is still pending."""
     error: str = ""
     """Why no version was ever found for this spec."""
+    rejection: str = ""
+    """See `Observation.rejection`."""
 
 
 def follow_alias(
@@ -60,6 +62,22 @@ def follow_alias(
         known=known,
         conditions=_build_condition(lookup.reason, message, holds=False),
         error="" if last else message,
+    )
+
+
+def await_tags(
+    spec: Spec, status: Status, known: RegistryStatus, lookup: Lookup | None
+) -> ResolvedSpec:
+    """Keep the serving model until the outcomes of a version can be read.
+
+    The serving engine reports a version that does not exist.
+    """
+    if lookup and lookup.reason in {"", NOT_FOUND}:
+        return ResolvedSpec(spec=spec, known=known)
+    why = f"Cannot check whether {spec.model.uri} was rolled back: {lookup and lookup.message}"
+    held = _keep_model(spec, status)
+    return ResolvedSpec(
+        spec=held, known=known, is_resolving=not lookup, error=why if lookup else ""
     )
 
 

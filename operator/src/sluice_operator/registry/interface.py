@@ -49,6 +49,10 @@ class ModelRegistry(Protocol):
         """Return the version that an alias points to."""
         ...
 
+    def get_tags(self, name: str, version: str) -> Mapping[str, str]:
+        """Return the tags of a version."""
+        ...
+
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """Return the version number for each model and alias in the registry."""
         ...

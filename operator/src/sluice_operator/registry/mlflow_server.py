@@ -68,10 +68,16 @@ class MlflowRegistry:
         answer = self._send("GET", _ALIAS, name=name, alias=alias)
         with self._expect("model_version.version"):
             found = answer["model_version"]
-            tags = {tag["key"]: tag.get("value", "") for tag in found.get("tags", ())}
+            tags = _read_tags(found)
             return ModelVersion(
                 number=str(found["version"]), digest=tags.get(DIGEST_TAG, ""), tags=tags
             )
+
+    def get_tags(self, name: str, version: str) -> Mapping[str, str]:
+        """See `ModelRegistry`."""
+        answer = self._send("GET", "model-versions/get", name=name, version=version)
+        with self._expect("model_version"):
+            return _read_tags(answer["model_version"])
 
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """See `ModelRegistry`."""
@@ -209,6 +215,10 @@ class MlflowRegistry:
                 " points to an MLflow server",
                 code="UnexpectedResponse",
             ) from error
+
+
+def _read_tags(version: Mapping[str, Any]) -> dict[str, str]:
+    return {tag["key"]: tag.get("value", "") for tag in version.get("tags", ())}
 
 
 def _quote(answer: httpx.Response) -> str:

@@ -9,17 +9,19 @@ from dataclasses import replace
 from functools import partial
 
 from sluice_core.api.status import RegistryStatus
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.types import Revision
 
 from sluice_operator.registry.alias_poller import AliasPoller, Lookup, Subscription
-from sluice_operator.registry.first_version import check_first_version
-from sluice_operator.registry.follow import ResolvedSpec, follow_alias
+from sluice_operator.registry.follow import ResolvedSpec, await_tags, follow_alias
 from sluice_operator.registry.interface import Key, ModelRegistry
+from sluice_operator.registry.outcomes import find_rejection
 from sluice_operator.registry.report import build_report, mark_reported
 from sluice_operator.registry.report_writer import ReportWriter
-from sluice_operator.registry.uri import parse_alias
+from sluice_operator.registry.uri import parse_alias, parse_version
 from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.rejections import needs_lookup
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 
 UPDATED = "RegistryUpdated"
@@ -42,28 +44,34 @@ class RegistrySync:
         self._known: dict[Key, RegistryStatus] = {}
 
     def resolve(self, key: Key, spec: Spec, status: Status, known: RegistryStatus) -> ResolvedSpec:
-        """Return the spec with its alias resolved to a version. Never blocks."""
+        """Return the spec with its alias resolved, and its version's rejection. Never blocks."""
         alias = parse_alias(spec.model.uri)
         followed = spec.model.uri if alias else ""
         if known.alias != followed:
             known = known.model_copy(update={"alias": followed, "version": None})
-        if alias is None:
-            resolved = ResolvedSpec(spec=spec, known=known)
-            if self._poller:
-                self._poller.forget(key)
-        else:
-            wanted = Subscription(
+        version, wanted = parse_version(spec.model.uri), build_revision(status.deployment, spec)
+        if alias:
+            subscription = Subscription(
                 alias=alias,
                 digest=spec.model.digest,
                 known=known.version,
                 needs_tags=status.stable is None,
             )
-            lookup = self._poller.subscribe(key, wanted) if self._poller else _NO_REGISTRY
-            if lookup is not None:
-                lookup = check_first_version(key, status, lookup)
+            lookup = self._poller.subscribe(key, subscription) if self._poller else _NO_REGISTRY
             resolved = follow_alias(spec, status, known, lookup)
+        elif version and self._poller and needs_lookup(status, wanted):
+            subscription = Subscription(alias=version, digest=spec.model.digest, known=None)
+            lookup = self._poller.subscribe(key, subscription)
+            resolved = await_tags(spec, status, known, lookup)
+        else:
+            lookup, resolved = None, ResolvedSpec(spec=spec, known=known)
+            if self._poller:
+                self._poller.forget(key)
         self._known[key] = resolved.known
-        return resolved
+        if lookup is None or (alias and lookup.version != resolved.known.version):
+            return resolved
+        is_gated = status.stable is not None and spec.strategy.type is not StrategyType.IMMEDIATE
+        return replace(resolved, rejection=find_rejection(key, lookup.tags, is_gated=is_gated))
 
     def report(self, key: Key, spec: Spec, saved: Status, resolved: ResolvedSpec) -> ResolvedSpec:
         """Queue the outcomes of a saved status for writing to the registry. Never blocks."""

@@ -21,6 +21,7 @@ from sluice_operator.rollout.hold_state import (
 from sluice_operator.rollout.identity import remember_identities
 from sluice_operator.rollout.legacy.before_holds import apply_unguarded
 from sluice_operator.rollout.progress import follow_edits, record_progress
+from sluice_operator.rollout.rejections import adopt_rejection
 from sluice_operator.rollout.revision import use_baseline
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
 from sluice_operator.rollout.rules.attempts import (
@@ -142,7 +143,8 @@ def _describe_rule(result: RuleResult) -> tuple[str, str]:
 def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     if seen.rules < SIXTH_RULES:
         return apply_unguarded(RULES, spec, status, seen)
-    status = adopt_attempt(spec, status, seen)
+    adopted = adopt_rejection(spec, adopt_attempt(spec, status, seen), seen)
+    status = adopted.status
     updated = update_status(spec, status, seen)
     moved, events = follow_edits(spec, keep_findings(spec, status, updated.status), seen.now)
     edited = keep_manual_pause(RuleResult(status=moved, events=events), seen)
@@ -151,7 +153,8 @@ def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     result = withhold_traffic(spec, result, seen)
     after = record_progress(spec, edited.status, end_stale_preview(result.status), seen.now)
     after = publish_holds(spec, set_undo_target(status, after, seen.rules), seen)
-    return replace(result, status=after, events=(*updated.events, *edited.events, *result.events))
+    events = (*adopted.events, *updated.events, *edited.events, *result.events)
+    return replace(result, status=after, events=events)
 
 
 def _set_epoch(before: Status, after: Status) -> Status:
@@ -169,7 +172,7 @@ def _find_requeue_delay(before: Status, after: Status) -> timedelta | None:
     """Return zero after a change, since another rule may apply, None when idle, else `POLL`."""
     if _progress(before) != _progress(after):
         return timedelta(0)
-    is_held = after.phase is Phase.PENDING and after.waiting is not None
+    is_held = after.phase is Phase.PENDING and (after.waiting is not None or after.rejected)
     return None if after.phase in IDLE_PHASES or is_held else POLL
 
 

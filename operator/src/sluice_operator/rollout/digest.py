@@ -86,7 +86,7 @@ def _select_fields(version: int) -> dict[str, Any]:
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"
         " new_inputs accepted objective interruption outages kept_findings kept_pauses"
-        " is_withheld withholdings",
+        " is_withheld withholdings retried",
         holds=_each(_fields("key kind forbids max_weight actions newer_than")),
         waivers=_each(_fields("key kind subjects verb by at max_weight")),
         progress=_fields(

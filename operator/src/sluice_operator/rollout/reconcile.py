@@ -55,7 +55,8 @@ class DesiredState:
     deleted: bool = False
     clearance: Clearance | None = None
     barred: tuple[str, ...] = ()
-    """See `Observation` for both."""
+    rejection: str = ""
+    """See `Observation` for all three."""
     sign_off: SignOff | None = None
 
 
@@ -157,6 +158,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
         deleted=desired.deleted,
         clearance=desired.clearance,
         barred=desired.barred,
+        rejection=desired.rejection,
         comparison=comparison,
         users=clients.find_user_traffic(queries[0].rollout)
         if queries and before.judged_revision

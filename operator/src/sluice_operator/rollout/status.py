@@ -359,6 +359,8 @@ class Status:
     """When the router began to report the current desired traffic. None while it does not."""
     rejected: tuple[str, ...] = ()
     """Revisions that were rolled back. Only Retry rolls them out again."""
+    retried: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """The revision of the last Retry, for which earlier rollbacks no longer count."""
     last_action: str = ""
     history: tuple[Attempt, ...] = ()
     """Finished attempts, newest last."""

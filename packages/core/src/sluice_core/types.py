@@ -553,6 +553,8 @@ class Observation:
     """What the GovernancePolicy permits for the model in the spec. Absent without a policy."""
     barred: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Former stable revisions that the policy does not permit as a standby."""
+    rejection: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """How the model in the spec was rolled back, by a record that outlives the deployment."""
     preview: Annotated[PreviewRoute | None, Field(exclude_if=operator.not_)] = None
     """Present only during a preview step."""
     sign_off: Annotated[SignOff | None, Field(exclude_if=operator.not_)] = None

@@ -34,6 +34,9 @@ class Registry:
     def get_alias(self, name: str, alias: str) -> ModelVersion:
         return ModelVersion(number=self.aliases[alias], digest=digest_of(self.aliases[alias]))
 
+    def get_tags(self, name: str, version: str) -> dict[str, str]:
+        return {}
+
     def list_aliases(self) -> dict[tuple[str, str], str]:
         return {(NAME, alias): number for alias, number in self.aliases.items()}
 

@@ -304,10 +304,12 @@ def _retry(spec: Spec, status: Status, action: Action, seen: Observation) -> Rul
     if status.phase is Phase.FAILED and status.candidate is not None:
         again = replace(enter_phase(status, Phase.INITIALIZING, seen.now), since=seen.now)
         return with_event(again, seen.now, "Retried", format_cause(action))
-    if status.phase not in IDLE_PHASES or action.revision not in status.rejected:
+    if status.phase not in {*IDLE_PHASES, Phase.PENDING} or action.revision not in status.rejected:
         return None
     forgiven = tuple(name for name in status.rejected if name != action.revision)
-    return with_event(replace(status, rejected=forgiven), seen.now, "Retried", format_cause(action))
+    retried = action.revision if seen.rules >= PROOF_RULES else ""
+    again = replace(status, rejected=forgiven, retried=retried)
+    return with_event(again, seen.now, "Retried", format_cause(action))
 
 
 def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:

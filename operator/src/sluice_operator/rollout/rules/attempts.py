@@ -12,6 +12,7 @@ from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.follow_up import detach_follow_up
 from sluice_operator.rollout.gates import create_gate_states, find_missing_sources
+from sluice_operator.rollout.rejections import describe_rejection
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.rules.result import (
@@ -85,6 +86,9 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
     if status.stable is not None:
         return None
     wanted = _choose_first_model(spec, status, seen)
+    if wanted.name in status.rejected and not wanted.server:
+        idle = replace(enter_phase(status, Phase.PENDING, seen.now), candidate=None)
+        return stay(idle, describe_rejection(status, wanted, seen))
     if status.candidate != wanted:
         number = status.attempt if status.history else 1  # log-only mode can start again
         first = replace(
@@ -166,7 +170,11 @@ def stay_idle(spec: Spec, status: Status, seen: Observation) -> RuleResult | Non
         return stay(enter_phase(status, Phase.HEALTHY, seen.now), _format_serving(wanted))
     if wanted.name in status.rejected:
         is_applied_again = get_code(status.message) == "Serving" and seen.rules >= PROOF_RULES
-        message = _format_rejected(status, wanted) if is_applied_again else status.message
+        message = (
+            _format_rejected(status, wanted)
+            if is_applied_again
+            else describe_rejection(status, wanted, seen)
+        )
         return stay(enter_phase(status, Phase.ROLLED_BACK, seen.now), message)
     return None
 

@@ -857,6 +857,8 @@ class ModelDeploymentStatus(StatusModel):
     """
     rejected: tuple[Word, ...] = Field(default=(), max_length=1000)
     """Revisions that were rolled back. Only Retry rolls them out again."""
+    retried: Word = ""
+    """The revision of the last Retry, for which earlier rollbacks no longer count."""
     last_action: Line = ""
     """The last executed RolloutAction."""
     gates: tuple[GateStatus, ...] = Field(

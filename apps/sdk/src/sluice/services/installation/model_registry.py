@@ -101,6 +101,14 @@ class WorkspaceRegistry:
             number=str(found.version), digest=found.tags.get(DIGEST_TAG, ""), tags=found.tags
         )
 
+    def get_tags(self, name: str, version: str) -> Mapping[str, str]:
+        """See `ModelRegistry`."""
+        if (tags := self._file.read_tags(name, version)) is not None:
+            return tags
+        require_store(self._uri, NotRegisteredError, LOOK_ELSEWHERE)
+        with self._open() as client:
+            return dict(client.get_model_version(name, version).tags)
+
     def list_aliases(self) -> Mapping[tuple[str, str], str]:
         """See `ModelRegistry`."""
         if (aliases := self._file.list_aliases()) is not None:

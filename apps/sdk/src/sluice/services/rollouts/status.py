@@ -163,7 +163,9 @@ def _pending_view(body: Object) -> RolloutView:
 
 def is_over(view: RolloutView) -> bool:
     """Return whether the rollout has settled. It has not while a model server is starting."""
-    if view["phase"] == STOPPED or (view["phase"] == "Pending" and _lacks_version(view)):
+    is_refused = any(one["reason"] == "VersionRejected" for one in view.get("conditions", ()))
+    is_stuck = view["phase"] == "Pending" and (is_refused or _lacks_version(view))
+    if view["phase"] == STOPPED or is_stuck:
         return True
     if view.get("governance", {}).get("waiting"):
         return is_rejected(view)

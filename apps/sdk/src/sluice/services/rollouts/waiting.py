@@ -297,7 +297,7 @@ def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: 
 
 def _check_can_start(view: RolloutView, wait: Wait, model: Model | None) -> None:
     for one in view["conditions"]:
-        if one["reason"] in {"TemplateUnmet", "AliasUnresolved"}:
+        if one["reason"] in {"TemplateUnmet", "AliasUnresolved", "VersionRejected"}:
             raise RolloutError(f"{view['name']}: {one['message']}", code=one["reason"])
     if wait.is_rejected and model is not None and model.uri == view["governance"]["waiting"]:
         subject = f"{view['name']}: {_format_model(model)} {wait.describe_clearance()}"

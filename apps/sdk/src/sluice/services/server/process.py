@@ -56,6 +56,7 @@ from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.local_mode.migration import migrate
 from sluice_operator.local_mode.package_digests import require_same_package
+from sluice_operator.local_mode.rejected_packages import RejectedPackages
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.streams.local import LocalStreams
@@ -157,6 +158,7 @@ def serve(
                 streams=streams,
                 notifier=Notifier(find_receivers_file(home.root)),
                 on_run=on_run,
+                find_rejection=RejectedPackages(home, build_resolver(uri)).find,
                 open_ledger=lambda _namespace: open_ledger(home.ledger_url),
             )
             for collector in controller.collectors:
