@@ -19,6 +19,7 @@ INVARIANTS = {
         "1 suspension": 500,
         "1 policy": 50,
         "1 failover": 1,
+        "1 unread interface": 100,
     },
     "a step ends by its condition or a skip": {"2 steps": 500, "2 edited steps": 50},
     "the proof of a finished step stands or is waived": {"3 proofs": 500},

@@ -45,6 +45,7 @@ def compare_models(
         return ModelComparison(
             unknown=old.reason,
             is_pending=is_pending,
+            lacks_baseline=not old.is_unreachable,
             task=_find_task(new),
             segments=_list_segment_columns(new),
             has_views=isinstance(new, ModelInterface) and new.has_views,

@@ -21,9 +21,11 @@ from sluice_core.api.v1alpha1 import (
     Spec,
 )
 from sluice_core.message import Message
+from sluice_core.phase import Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.tally import Tally
 from sluice_core.text import format_count
-from sluice_core.types import Verdict, Window
+from sluice_core.types import Observation, Verdict, Window
 from sluice_judge.backtest import MIN_LIVE_PAIRS, count_pairs, describe_distances
 from sluice_judge.burst_proof import is_safe_despite_bursts
 from sluice_judge.evidence import Evidence
@@ -230,6 +232,13 @@ def find_awaited_gates(spec: Spec, status: Status) -> tuple[str, ...]:
         return ()
     analysis = steps[status.step].analysis
     return analysis.gates if analysis else ()
+
+
+def find_needed_gates(spec: Spec, status: Status, seen: Observation) -> tuple[str, ...]:
+    """Return the awaited gates, and the guardrails that cannot run because their source is down."""
+    is_running = status.phase in {Phase.SHADOWING, Phase.PROGRESSING} and seen.rules >= PROOF_RULES
+    down = find_missing_sources(spec, seen.windows) if is_running else {}
+    return (*find_awaited_gates(spec, status), *down)
 
 
 def find_objectives(spec: Spec) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ only when a hold does.
 from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
+from sluice_core.api.compatibility import UNCHECKED
 from sluice_core.api.defaults import OPT_OUT, QUALITY_STEP
 from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, Forbids, Hold, HoldKind
 from sluice_core.api.scalars import format_with_days
@@ -24,6 +25,7 @@ from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
     find_missing_sources,
+    find_needed_gates,
     find_objectives,
     get_gate_state,
     iter_harmful_gates,
@@ -37,7 +39,7 @@ from sluice_operator.rollout.hold_keys import (
     is_waived,
 )
 from sluice_operator.rollout.interface_changes import find_unaccepted
-from sluice_operator.rollout.new_inputs import may_mirror
+from sluice_operator.rollout.new_inputs import is_unchecked, may_mirror
 from sluice_operator.rollout.progress import (
     EDITED,
     build_edit_key,
@@ -71,7 +73,7 @@ def list_holds(spec: Spec, status: Status, seen: Observation) -> tuple[Hold, ...
     """Return all holds, the most pressing first. The result depends only on the arguments."""
     holds = [*_list_clearance(status, seen), *_list_readiness(spec, status, seen)]
     if status.on_trial:
-        holds += (*_list_pauses(spec, status), *_list_outages(spec, status))
+        holds += (*_list_pauses(spec, status), *_list_outages(spec, status, seen))
     if status.on_trial and not status.going_back:
         steps = tuple(_list_current_step(spec, status, seen))
         holds += (
@@ -170,6 +172,10 @@ def _list_readiness(spec: Spec, status: Status, seen: Observation) -> Iterator[H
     elif is_checked and comparison and comparison.is_pending:
         text = "The interfaces of the models cannot be compared yet"
         yield _hold(HoldKind.NOT_READY, key, text, "Wait for the stable model to start")
+    elif is_checked and is_unchecked(spec, status, seen):
+        text = "The interfaces of the models cannot be read, so compatibility cannot be checked"
+        remedy = f"Fix the cause, or add {UNCHECKED!r} to spec.compatibility.accept"
+        yield _hold(HoldKind.NOT_READY, key, text, remedy, needs_user=True)
 
 
 def _list_pauses(spec: Spec, status: Status) -> Iterator[Hold]:
@@ -192,7 +198,7 @@ def _list_pauses(spec: Spec, status: Status) -> Iterator[Hold]:
         )
 
 
-def _list_outages(spec: Spec, status: Status) -> Iterator[Hold]:
+def _list_outages(spec: Spec, status: Status, seen: Observation) -> Iterator[Hold]:
     if status.phase is Phase.PREPARING:
         return
     reason = status.pause_reason
@@ -224,7 +230,7 @@ def _list_outages(spec: Spec, status: Status) -> Iterator[Hold]:
             actions=_list_step_verbs(spec, status),
         )
     if status.blind_since or reason is PauseReason.NO_METRICS:
-        awaited = find_awaited_gates(spec, status)
+        awaited = find_needed_gates(spec, status, seen)
         blind = (name for name, one in status.gates.items() if one.blind_since and name in awaited)
         yield _build_metrics_hold(spec, status, tuple(blind))
     elif reason in CONCERN_PAUSES and is_catching_up(status):

@@ -3,9 +3,11 @@
 The status remembers them, so the candidate is also held while its interface cannot be read.
 """
 
-from sluice_core.api.compatibility import Compatibility
+from sluice_core.api.compatibility import UNCHECKED, Compatibility
 from sluice_core.api.v1alpha1 import Spec, StrategyType
-from sluice_core.types import ModelComparison
+from sluice_core.phase import Phase
+from sluice_core.rules_version import PROOF_RULES
+from sluice_core.types import ModelComparison, Observation
 
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.status import Status
@@ -18,6 +20,18 @@ def may_mirror(spec: Spec, status: Status, comparison: ModelComparison) -> bool:
     is_shadow = spec.strategy.type is StrategyType.SHADOW and not status.weight
     names = (one.name for one in find_unaccepted(spec, comparison))
     return is_shadow and all(name.startswith(INPUT_PREFIX) for name in names)
+
+
+def is_unchecked(spec: Spec, status: Status, seen: Observation) -> bool:
+    """Return whether a candidate must not start, because the interfaces cannot be compared.
+
+    An unavailable stable has no clients to break, and the candidate may be its replacement.
+    """
+    comparison, given = seen.comparison, spec.compatibility or Compatibility()
+    if seen.rules < PROOF_RULES or status.phase is not Phase.PREPARING or comparison is None:
+        return False
+    is_moot = comparison.lacks_baseline or status.stable_away or given.accepts(UNCHECKED)
+    return bool(comparison.unknown) and not is_moot
 
 
 def find_new_inputs(

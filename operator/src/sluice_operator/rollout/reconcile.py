@@ -139,17 +139,12 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     queries = build_queries(spec, replace(before, objective=objective))
     queries += build_anchor_queries(spec, replace(before, objective=objective))
     queries = _omit_early_queries(spec, before, serving, comparison, queries)
-    names = {gate.name for gate in own.gates}
     asked = (*queries, *build_follow_up_queries(before))
     found = clients.evidence.windows(before.deployment, asked)
     spec = add_anchor_gates(spec, before, found)
     unused = {one.gate for one in queries} - {gate.name for gate in spec.gates}
     queries = tuple(one for one in queries if one.gate not in unused)
-    windows = tuple(  # a candidate does not wait for the source of a built-in gate
-        one if one.gate in names else replace(one, away=False)
-        for one in found
-        if one.gate not in unused
-    )
+    windows = tuple(one for one in found if one.gate not in unused)
     seen = Observation(
         now=clients.clock(),
         serving=serving,

@@ -20,7 +20,7 @@ from sluice_operator.rollout.concerns import accept_limits, drop_recent_losses
 from sluice_operator.rollout.doubts import find_doubt, note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
-    find_awaited_gates,
+    find_needed_gates,
     format_verdict,
     get_gate_state,
 )
@@ -73,7 +73,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         objective=status.get_objective(seen.comparison),
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
-    status = release_default_columns(spec, _track_missing_metrics(spec, status, seen.now), seen.now)
+    status = release_default_columns(spec, _track_missing_metrics(spec, status, seen), seen.now)
     status, events = update_follow_up(spec, update_backtest(spec, status, seen), seen)
     if seen.backtest and (found := summarize_backtest(spec, status)):
         events = (*events, Event(at=seen.now, reason="Backtested", message=found.message))
@@ -281,14 +281,10 @@ def _drift_since(status: Status, seen: Observation) -> datetime | None:
     return status.drift_since or seen.now
 
 
-def _track_missing_metrics(spec: Spec, status: Status, now: datetime) -> Status:
+def _track_missing_metrics(spec: Spec, status: Status, seen: Observation) -> Status:
     """Exclude time without counts from the step, so that an outage cannot end an analysis."""
-    blind = any(
-        state.blind_since
-        for name, state in status.gates.items()
-        if name in find_awaited_gates(spec, status)
-    )
-    if blind:
+    needed, now = find_needed_gates(spec, status, seen), seen.now
+    if any(state.blind_since for name, state in status.gates.items() if name in needed):
         return replace(status, blind_since=status.blind_since or now)
     if status.blind_since is None:
         return status

@@ -176,6 +176,8 @@ class ModelComparison:
     """Why the interfaces could not be compared; empty if they were."""
     is_pending: bool = False
     """Whether the missing interface is expected within seconds."""
+    lacks_baseline: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether stable is known to have no interface, so that there is nothing to compare with."""
     task: str = ""
     """The candidate's task: `Classification`, `Regression`, or empty if it is unknown."""
     is_comparable: bool = True

@@ -344,7 +344,8 @@ class Deployment:
                 )
                 return
             is_asking = any(one.approval or one.preview for one in plan[status.step :][:1])
-            is_held = status.pause or status.waiting or self._spec.suspend
+            is_unread = any(one.kind == "NotReady" and one.needs_user for one in status.holds)
+            is_held = status.pause or status.waiting or self._spec.suspend or is_unread
             if is_held or (is_asking and status.on_trial):
                 if status.on_trial and self.last.seen.rules > FIRST_RULES:
                     self._report.expect("9 reason", any(one.blocking for one in status.holds))

@@ -137,6 +137,9 @@ class Oracle:
         if _is_same_model(after.stable, after.candidate):
             return
         differences = done.seen.comparison.differences if done.seen.comparison else ()
+        if done.before.phase is Phase.PREPARING and done.seen.rules >= PROOF_RULES:
+            is_unread = done.seen.comparison and done.seen.comparison.unknown
+            self._expect("1 unread interface", not is_unread or after.stable_away)
         if differences and weight and not attempt.skips_all:
             self._expect("1 compatibility", spec.compatibility)
         self._expect_none("5 findings", attempt.list_open_findings())

@@ -67,6 +67,7 @@ SITUATIONS: list[tuple[str, list[Move]]] = [
     ("default", [_START, ("backtest", "better"), ("send_pairs", "better", "unlabelled"), _WAIT]),
     ("guardrail", [_START, ("send_pairs", "suspicious"), _WAIT]),
     ("canary", [_START, ("fail", "stable"), _WAIT, ("wait", 31)]),
+    ("canary", [("wait", 5), ("release",), _WAIT, ("show_interface", "unknown"), ("wait", 5)]),
     ("canary", [_START, ("fail", "both"), _WAIT]),
     ("canary", [_START, ("ask", "Pause"), ("release",), _WAIT, ("reapply", 1)]),
     ("canary", [_START, ("finish",)]),

@@ -1,6 +1,7 @@
 """Compatibility holds, built-in guardrails and outages, through the controller and its record."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 from rich.console import Console
@@ -97,8 +98,36 @@ def test_a_candidate_waits_for_an_interface_that_is_about_to_be_scraped(laptop):
     assert get_code(laptop.apply().status.message) == "WaitingForInterface"
 
 
+@pytest.mark.parametrize("strategy", [{}, IMMEDIATE])
+@pytest.mark.parametrize("is_accepted", [False, True])
+def test_an_unreadable_interface_holds_until_it_is_read_or_waived(laptop, strategy, is_accepted):
+    laptop.comparison = ModelComparison(unknown="not scraped")
+    laptop.apply(**strategy).pass_time(timedelta(hours=1))
+    hold = laptop.run(2).status.holds[0]
+    assert (laptop.status.phase, hold.needs_user) == (Phase.PREPARING, True)
+    assert "unchecked" in hold.remedy
+    if is_accepted:
+        laptop.apply(**strategy, compatibility={"accept": ["unchecked"]})
+    else:
+        laptop.comparison = COMPATIBLE
+    assert laptop.run(2).status.peak_weight
+
+
+def test_no_step_ends_while_the_source_of_a_built_in_guardrail_is_down(laptop):
+    steps = [{"setWeight": 10}, {"pause": {"duration": "10s"}}]
+    laptop.apply(strategy={"type": "Canary", "steps": steps})
+    laptop.world.metrics_down = True
+    status = laptop.run(15).status
+    assert (status.peak_weight, status.holds[0].kind) == (10, "NoMetrics")
+    assert "canary-quality" in status.holds[0].subjects
+    laptop.world.metrics_down = False
+    assert laptop.run(15).status.peak_weight == 100
+
+
 def test_a_promotion_reports_what_was_not_checked(laptop):
-    laptop.comparison = ModelComparison(unknown="churn-1 has no readable package")
+    laptop.comparison = ModelComparison(
+        unknown="churn-1 has no readable package", lacks_baseline=True
+    )
     laptop.apply(**IMMEDIATE | {"rollback": {"bake": "0s"}})
     laptop.restart()
     laptop.run(6)
@@ -192,7 +221,7 @@ def test_differences_that_are_found_only_at_the_promotion_are_reported(laptop):
 
     clients = replace(laptop.world.clients, compare_models=compare)
     laptop.controller = Controller(laptop.home, clients, laptop.hear, clock=lambda: laptop.seconds)
-    laptop.apply(**IMMEDIATE).run(6)
+    laptop.apply(**IMMEDIATE, compatibility={"accept": ["unchecked"]}).run(6)
     (promoted,) = (event for event in laptop.told if event.reason == "Promoted")
     assert NEW_INPUT.name in promoted.message
     console = Console(record=True, width=200)

@@ -163,7 +163,7 @@ def test_columns_of_the_candidate_that_by_leaves_out_are_reported(laptop):
 
 
 def test_a_promotion_reports_unknown_segment_columns(laptop):
-    laptop.comparison = ModelComparison(unknown="no readable package")
+    laptop.comparison = ModelComparison(unknown="no readable package", lacks_baseline=True)
     laptop.apply().label(GOOD)
     assert laptop.quality["message"] in laptop.find_event("Promoted")
     assert_message(laptop.quality["message"], "quality")

@@ -9,7 +9,7 @@ from sluice_core.types import Difference, ModelComparison, Observation
 
 from sluice_operator.rollout.gates import find_missing_sources
 from sluice_operator.rollout.interface_changes import describe_new_input, find_unaccepted
-from sluice_operator.rollout.new_inputs import INPUT_PREFIX, may_mirror
+from sluice_operator.rollout.new_inputs import INPUT_PREFIX, is_unchecked, may_mirror
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay
 from sluice_operator.rollout.servers import is_correction
@@ -33,6 +33,7 @@ def hold_incompatible_candidate(spec: Spec, status: Status, seen: Observation) -
         message = format_incompatible(status, differences)
         return pause_rollout(status, seen.now, PauseReason.INCOMPATIBLE, message)
     is_waiting = comparison.is_pending and status.phase is Phase.PREPARING
+    is_waiting = is_waiting or is_unchecked(spec, status, seen)
     if is_waiting and not _waits_for_metrics(spec, seen):
         text = f"Waiting to check compatibility: {comparison.unknown}"
         return stay(status, Message("WaitingForInterface", text))

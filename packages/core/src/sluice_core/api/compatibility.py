@@ -6,6 +6,7 @@ from pydantic import Field
 
 from sluice_core.api.base import ApiModel
 
+UNCHECKED = "unchecked"
 _Text = Annotated[str, Field(min_length=1, max_length=512)]
 
 
@@ -23,7 +24,8 @@ class Compatibility(ApiModel):
 
     accept: tuple[_Text, ...] = Field(default=(), max_length=256)
     """Differences as the status names them, for example `input/visits` or `range/age`. `input/*`
-    accepts all differences of one kind."""
+    accepts all differences of one kind. `unchecked` lets a candidate start although the interfaces
+    cannot be read."""
     classes: tuple[ClassMapping, ...] = Field(default=(), max_length=256)
     """Renamed classes. Clients receive the candidate's names."""
 
