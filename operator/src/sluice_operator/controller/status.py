@@ -138,7 +138,8 @@ class StatusView:
         message = _message(status, seen.serving, self.stall)
         is_rejected = status.phase is Phase.ROLLED_BACK and self.stall.reason != VERSION_REJECTED
         if is_rejected and (advice := format_earlier_rejection(spec, status)):
-            message = format_message(f"{message}. {advice}")
+            is_repeated = message == decided and get_code(status.message) == "StillRejected"
+            message = format_message(advice if is_repeated else f"{message}. {advice}")
         if advice := describe_missing_requests(spec, status, seen.now):
             message = format_message(f"{message}. {advice}")
         if (waiting := self._held_fields) and not self.stall.reason:

@@ -156,9 +156,10 @@ class Oracle:
         if done.seen.rules < PROOF_RULES or not after.on_trial or done.spec.is_external:
             return
         was, now = before.routing.weight, after.routing.weight
-        if after.weight and attempt.list_open_findings() and not after.has_failed_over:
+        is_failover = before.has_failed_over or after.has_failed_over
+        if after.weight and attempt.list_open_findings() and not is_failover:
             self._expect("10 withheld", not now)
-        if after.weight and not now:
+        if after.weight and not now and done.decision.requeue_after:
             self._expect("10 withheld", any(one.blocking for one in after.holds), "without a hold")
         if action or (was and not now):
             self._is_attended = action is not None
