@@ -1456,7 +1456,8 @@ spec:
                 properties:
                   accept:
                     description: Differences as the status names them, for example `input/visits` or `range/age`.
-                      `input/*` accepts all differences of one kind.
+                      `input/*` accepts all differences of one kind. `unchecked` lets a candidate start
+                      although the interfaces cannot be read.
                     type: array
                     default: []
                     items:

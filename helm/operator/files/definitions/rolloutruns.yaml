@@ -447,8 +447,7 @@ spec:
                 type: string
                 format: date-time
               journalEnd:
-                description: Hashes of the journal's last line, which prevent duplicates and reveal a
-                  truncation.
+                description: Hashes of the journal's last line, which reveal duplicates and truncation.
                 type: string
                 maxLength: 128
               pages:
