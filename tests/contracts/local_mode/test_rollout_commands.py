@@ -134,8 +134,8 @@ def has_manual_step(laptop, reason):
 def test_every_decision_of_an_attempt_can_be_replayed(laptop):
     replay = list(laptop.home.replay("loans", 1))
     said = laptop.sluice("rollout", "replay", "loans", "--attempt", "1")
-    assert find_numbers(said) == [len(replay), 1]
-    assert ALL_EQUAL in said
+    assert find_numbers(find_line(said, ALL_EQUAL)) == [len(replay), 1]
+    find_line(said, "the audit log confirms")
 
     objects = laptop.home.objects
     record = next(run for run in laptop.home.rollouts.runs("loans") if run["spec"]["attempt"] == 1)
