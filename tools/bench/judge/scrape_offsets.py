@@ -7,7 +7,7 @@ then polls them on a simulated clock, and the production judge counts each windo
 import sys
 import tempfile
 import time
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from math import inf, isfinite
@@ -32,6 +32,7 @@ from support.prometheus.staggered import (  # type: ignore[import-not-found]
     judge_canaries,
 )
 
+Rows = Iterator[tuple[dict[str, object], Claim]]
 POLL_SECONDS = {5: 3, 15: 5, 60: 5}
 """By scrape interval. The operator polls every 5 s, and sooner if a revision fails requests."""
 LAYOUTS: Mapping[str, Mapping[str, object]] = {
@@ -48,8 +49,8 @@ BAD: Mapping[str, Mapping[str, object]] = {
     "latency": {"metric": "LatencyExceedance"},
     "Counters": {"metric": "Counters"},
     "lost Pods and scrapes": CHURN,
-    "bursts of 10, 3x load": {"burst": 10, "surge": (30, 3.0), "seconds": 600},
 }
+BURSTS = {"bursts of 10, 3x load": {"burst": 10, "surge": (30, 3.0), "seconds": 600}}
 HEALTHY: Mapping[str, Mapping[str, object]] = {
     "10x errors for 2 min": {"incident": (120, 10.0)},
     "outage for 10 s": {"incident": (10, 200.0)},
@@ -131,9 +132,9 @@ def build_canaries(
     }
 
 
-def measure_detection(given: Options) -> Iterator[tuple[dict[str, object], Claim]]:
+def measure_detection(given: Options, bad: Mapping[str, Mapping[str, object]] = BAD) -> Rows:
     """Yield the candidate's median requests until a tenfold error rate is proven."""
-    edits = {name: {**edit, "factor": 10.0} for name, edit in BAD.items()}
+    edits = {name: {**edit, "factor": 10.0} for name, edit in bad.items()}
     canaries = build_canaries(edits, POLL_SECONDS, 20.0, 160)
     for name, canary, found in judge_layouts(canaries, tuple(LAYOUTS), given):
         needed = {
@@ -146,7 +147,12 @@ def measure_detection(given: Options) -> Iterator[tuple[dict[str, object], Claim
         yield {"traffic": name, **cells}, claim
 
 
-def measure_false_rollbacks(given: Options) -> Iterator[tuple[dict[str, object], Claim]]:
+def measure_bursts(given: Options) -> Rows:
+    """Measure detection with five times the runs, because bursts make the median noisy."""
+    return measure_detection(replace(given, runs=5 * given.runs), BURSTS)
+
+
+def measure_false_rollbacks(given: Options) -> Rows:
     """Yield how many equal candidates are rolled back, by default at 200 requests per second."""
     canaries = build_canaries(HEALTHY, POLL_SECONDS, 200.0, 200)
     for name, _, found in judge_layouts(canaries, ("aligned", "random", "3 + 2 Pods"), given):
@@ -155,7 +161,7 @@ def measure_false_rollbacks(given: Options) -> Iterator[tuple[dict[str, object],
         yield {"traffic": name, **counts}, kept(name, share, 0.01, given.runs)
 
 
-def measure_safety(given: Options) -> Iterator[tuple[dict[str, object], Claim]]:
+def measure_safety(given: Options) -> Rows:
     """Yield how many candidates are Safe within ten minutes, and after what median time."""
     canaries = build_canaries(SAFE, (15,), 200.0, 540)
     for name, canary, found in judge_layouts(canaries, ("aligned", "random"), given):
@@ -175,9 +181,10 @@ def _is_harm(run: Run) -> bool:
 
 def main() -> int:
     """Print one table for each part."""
-    parts = {
+    parts: dict[str, tuple[str, Callable[[Options], Rows]]] = {
         "detection": ("Median requests until tenfold errors are proven", measure_detection),
-        "healthy": ("False rollbacks", measure_false_rollbacks),
+        "bursts": ("Median requests if errors come in bursts", measure_bursts),
+        "healthy": ("Runs with a false rollback", measure_false_rollbacks),
         "safety": ("Safe verdicts (median time)", measure_safety),
     }
     given = options(__doc__, runs=20, quick=1, parts=tuple(parts))
@@ -187,7 +194,7 @@ def main() -> int:
     for title, measure in map(parts.__getitem__, given.parts):
         found, more = zip(*measure(given), strict=True)
         cells = [list(map(str, row.values())) for row in found]
-        show(f"{title}, in {given.runs} runs", list(found[0]), cells)
+        show(title, list(found[0]), cells)
         rows, claims = [*rows, *found], [*claims, *more]
     return report.write(rows, claims)
 

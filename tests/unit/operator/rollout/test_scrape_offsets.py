@@ -39,7 +39,7 @@ def show(*windows):
 def test_a_gate_that_could_compare_no_failure_reports_that():
     apart = (window((3000, 0), NONE), window(NONE, (200, 60)))
     shown = show(*apart)
-    assert shown["warningCode"] == "NoCommonPeriod"
+    assert shown.get("warningCode") == "NoCommonPeriod"
     assert "no evidence so far" in shown["message"]
     assert "no common period" in describe_gate(shown).text
     assert "warningCode" not in show(*apart, window((900, 2), (100, 1)))
