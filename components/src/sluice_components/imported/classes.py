@@ -14,8 +14,9 @@ def find_places(values: Iterable[Any], classes: Sequence[Any]) -> NDArray[np.int
     """Return the index of each value's class, or -1. An exact spelling takes precedence."""
     names = tuple(map(class_text, classes))
     parser = LabelParser(names, are_texts=are_codes(names))
-    places = {name: place for place, name in enumerate(names)} | {None: -1}
-    return np.array([places[parser.find_class(class_text(one))] for one in values], dtype=np.intp)
+    places: dict[str | None, int] = {name: place for place, name in enumerate(names)}
+    found = (parser.find_class(class_text(one)) for one in values)
+    return np.array([places.get(one, -1) for one in found], dtype=np.intp)
 
 
 def respell_classes(own: Sequence[Any], previous: Sequence[str]) -> tuple[str, ...]:
