@@ -50,6 +50,12 @@ def test_a_clear_gain_needs_only_half_of_the_default_minimum(gain, least, outcom
     assert start(pairs, minSamples=least).wait(HOUR).outcome == outcome
 
 
+def test_days_that_may_differ_by_chance_need_only_labels():
+    rollout = start(draw_periods([0.03, 0.04], count=4000), minSamples=7000).wait(2 * DAY)
+    assert rollout.outcome == "Healthy"
+    assert rollout.evidence.design_effect > 2
+
+
 def test_days_that_differ_need_a_week():
     rollout = start(draw_periods([0.12, 0.04] * 7)).wait(2 * DAY - 2 * HOUR)
     assert "needs at least 5 more days" in rollout.status.message

@@ -117,7 +117,8 @@ class UsableTally:
         choice = UnitChoice(test, self.measure, self.sample, self.timeline)
         units = choice.choose(self.tally, self._used, paired)
         if not units.looks_once:
-            return replace(self.sample, units=units)
+            effect = self.sample.design_effect * units.suspected_effect
+            return replace(self.sample, units=units, design_effect=effect)
         if Unit.DAY in units.losses and not self.measure.subtracts_values:
             units = replace(units, periods=self.timeline.losses)
         return replace(self.sample, units=units, design_effect=1.0, values_effect=1.0)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, replace
 
 import numpy as np
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.tally import Tally
 
 from sluice_judge.e_values import BoolArray, FloatArray
@@ -26,10 +27,11 @@ MOMENT_SECONDS = 3 * 3600
 """A shadow up to this length, such as a batch, is judged on its rows. It covers only that time."""
 FEWEST_DAYS, FEWEST_VARYING_DAYS, FEWEST_GROUPS = 4, 7, 5
 LIKELY_DEPENDENCE, _CLEAR = 1.3, 3.5
-"""Scores of dependence at which a verdict waits, and at which a shadow counts days from then on."""
+"""Scores of dependence at which a verdict needs more, and from which a shadow counts days."""
 STRAY_SHARE = 0.01
 """A period with less than this share of the largest one's labels says little about its days."""
 _DIFFERENCE = Gain(1.0, -1.0, 0.0)
+_ROUNDING = 1e-9
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +99,7 @@ class UnitChoice:
         if tally.extent:
             units = self._count_table_days(self._timeline.strays, has_times=bool(tally.days))
         else:
-            units = self._count_shadow_days(tally, used, is_known=paired.varies_by_day)
+            units = self._count_shadow_days(tally, used, paired)
         if not tally.users:
             return units
         buckets = np.array([tally.users[one] for one in sorted(tally.users)])
@@ -115,36 +117,54 @@ class UnitChoice:
         days, least = self._timeline.days, self._test.min_days
         if least == 0 or not (has_times or least):
             return Units(looks_once=True, days=days)
-        dependence = self._score_dependence(self._timeline.sums, 1.0)
+        dependence = self._score_dependence(self._timeline.sums, 1.0)[0]
         units = Units(looks_once=True, days=days, varies_by_day=dependence > _CLEAR)
         fewest = FEWEST_VARYING_DAYS if dependence > LIKELY_DEPENDENCE else FEWEST_DAYS
         if (lacking := max(fewest - len(self._timeline.starts) + strays, (least or 0) - days)) > 0:
             return _add_lack(units, Unit.DAY, lacking)
         return _add_spreads(units, Unit.DAY, self._measure_days())
 
-    def _count_shadow_days(self, tally: Tally, used: FloatArray, *, is_known: bool) -> Units:
+    def _count_shadow_days(self, tally: Tally, used: FloatArray, paired: PairEvidence) -> Units:
         """Count days if they are known or found to differ. Otherwise the rows pay nothing."""
-        days, least = self._timeline.days, self._test.min_days
+        days, least, is_known = self._timeline.days, self._test.min_days, paired.varies_by_day
         if least == 0 or not (least or is_known or tally.newest > MOMENT_SECONDS):
             return Units(days=days)
         scales = (self._timeline.sums, used[:, table.DAY_COLUMNS])
-        dependence = max(self._score_dependence(one, self._sample.design_effect) for one in scales)
+        dependence, effect = max(self._measure_periods(one, paired.rules) for one in scales)
         units = Units(days=days, varies_by_day=is_known or dependence > _CLEAR)
         if not (least or is_known or dependence > LIKELY_DEPENDENCE):
             return replace(units, is_tentative=days < FEWEST_DAYS)
         if (lacking := (least or FEWEST_VARYING_DAYS) - days) > 0:
+            if paired.rules >= PROOF_RULES and not (least or units.varies_by_day):
+                # One in ten shadows of independent rows gets here, and more labels can settle it.
+                return replace(units, is_tentative=True, suspected_effect=effect)
             return _add_lack(units, Unit.DAY, lacking)
         if min(days, len(self._timeline.starts)) < FEWEST_DAYS:
             return units  # the gate accepts fewer days than show their variance
         return _add_spreads(units, Unit.DAY, self._measure_days())
 
-    def _score_dependence(self, sums: FloatArray, users_effect: float) -> float:
-        """Return the score of what the design effect of named users does not explain."""
+    def _measure_periods(self, sums: FloatArray, rules: int) -> tuple[float, float]:
+        """Return `_score_dependence` for a shadow, whose periods can have very unequal sizes.
+
+        The jackknife then doubles the variance of independent rows. Scaled residuals are unbiased.
+
+        Source: Bell, McCaffrey 2002 (bias-reduced linearization).
+        """
+        shares = sums[:, 3:4] / max(self._sample.losses[0], 1.0)
+        scale = np.sqrt((1 - shares).clip(0) / max(1 - np.square(shares).sum(), _ROUNDING))
+        users = self._sample.design_effect
+        return self._score_dependence(sums, users, scale if rules >= PROOF_RULES else 1.0)
+
+    def _score_dependence(
+        self, sums: FloatArray, users_effect: float, scale: FloatArray | float = 1.0
+    ) -> tuple[float, float]:
+        """Return the score and the design effect of what named users do not explain."""
         if np.count_nonzero(sums[:, 3]) <= 1:
-            return 0.0
+            return 0.0, 1.0
         total = self._sample.losses
-        residuals = self._find_residuals(sums, total) / users_effect**0.5
-        return measure_groups(sums[:, 3], residuals, total, self._gain).dependence
+        residuals = scale * self._find_residuals(sums, total) / users_effect**0.5
+        spread = measure_groups(sums[:, 3], residuals, total, self._gain)
+        return spread.dependence, spread.effect
 
     def _find_residuals(self, sums: FloatArray, total: FloatArray) -> FloatArray:
         residuals, values = find_residuals(sums[:, 3:], total), self._sample.values

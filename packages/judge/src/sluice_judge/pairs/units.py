@@ -47,6 +47,8 @@ class Units:
     """How many more of them any proof of safety needs."""
     is_tentative: bool = False
     """Whether there are too few of them to prove harm that is not gross."""
+    suspected_effect: float = 1.0
+    """The design effect of a shadow's few periods, if chance may still explain it."""
 
     @property
     def effect(self) -> float:
