@@ -1,5 +1,6 @@
 """Safe implies that the textbook metric on the same rows is within the margin."""
 
+import json
 from dataclasses import replace
 
 import numpy as np
@@ -65,3 +66,33 @@ def test_a_shadow_is_not_safe_by_limiting_large_errors(tmp_path, size, verdict):
     objective = limit(SQUARED, labels, stable)
     with open_gate(tmp_path, objective, metric="MeanSquaredError", margin=str(MARGIN)) as live:
         assert live.judge(labels, stable, candidate) == (verdict, None)
+
+
+def test_a_shadow_from_before_the_veto_is_counted_again(tmp_path):
+    labels, stable, candidate = (one[:600] for one in draw(np.random.default_rng(0), 2))
+    candidate[0] += 300
+    objective = limit(SQUARED, labels, stable)
+    with open_gate(tmp_path, objective, metric="MeanSquaredError") as live:
+        live.judge(labels, stable, candidate)
+        evidence, cursor = live.state.evidence, json.dumps(json.loads(live.state.cursor)[:-1])
+        paired = replace(evidence.paired, tally=replace(evidence.paired.tally, plain={}))
+        live.state = replace(live.state, cursor=cursor, evidence=replace(evidence, paired=paired))
+        live.poll()
+        assert live.state.evidence.paired.tally.plain == evidence.paired.tally.plain != {}
+
+
+@pytest.mark.parametrize(("noise", "verdict"), [(0.0, "Safe"), (1.0, "Inconclusive")])
+def test_a_shadow_is_not_safe_by_approximate_ranks(tmp_path, noise, verdict):
+    """Later scores exceed all those from which the gate has taken its ranks."""
+    rng = np.random.default_rng(0)
+    level, other, luck = rng.random((3, 4000))
+    is_late = np.arange(len(level)) >= 2048
+    labels = np.where(luck < np.where(is_late, 0.2 + 0.7 * level, 0.2 * level), "b", "a")
+    both = np.stack((level, level + noise * is_late * (other - level)))
+    scores = np.where(is_late, 0.6 + 0.3 * both, 0.2 * both)
+    outputs = (*np.where(scores > 0.5, "b", "a"), np.maximum(scores, 1 - scores))
+    objective = ModelObjective(goal="score", positive="b", has_probabilities=True)
+    with open_gate(tmp_path, objective, metric="Ranking", margin="0.02") as live:
+        assert live.judge(labels, *outputs) == (verdict, None)
+        exact = np.subtract(*(metrics.roc_auc_score(labels, one) for one in scores))
+        assert live.state.evidence.paired.tally.ranking_loss == pytest.approx(exact, abs=1e-6)

@@ -55,3 +55,26 @@ def test_rows_on_days_without_labels_are_counted_in_a_note():
     labels[days % 7 > 4] = np.nan
     result = sluice.compare(labels, old, new, time=pd.to_datetime(days, unit="D"))
     assert "The comparison leaves out 800 rows on days without any label." in result.notes
+
+
+def test_an_interval_within_the_margin_names_what_safe_still_needs():
+    rng = np.random.default_rng(0)
+    labels = rng.random(1000) < 0.2
+    stable = labels ^ (rng.random(len(labels)) < 0.05)
+    result = sluice.compare(
+        labels, stable, stable | (rng.random(len(labels)) < 0.05), objective="detect"
+    )
+    assert result.gates[0].high < result.gates[0].margin
+    assert_message(result.message, "Safe also needs", "more rows")
+
+
+def test_missing_days_and_groups_are_requested_together():
+    rng = np.random.default_rng(1)
+    days, groups = np.arange(20).repeat(300), rng.integers(30, size=6000)
+    labels, old, new = rng.normal(100, 30, len(days)) + rng.normal(size=(3, len(days)))
+    new = (
+        labels
+        + (new - labels) * rng.lognormal(0, 0.15, 20)[days] * rng.lognormal(0, 0.15, 30)[groups]
+    )
+    result = sluice.compare(labels, old, new, time=pd.to_datetime(days, unit="D"), group=groups)
+    assert_message(result.need, "more days", "more groups")

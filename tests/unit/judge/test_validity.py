@@ -124,6 +124,12 @@ def test_copies_of_a_row_count_once_in_a_canary(tmp_path):
         assert live.judge(*columns) == ("Inconclusive", "RepeatedRows")
 
 
+@pytest.mark.parametrize("rows", [1, 3, 600])
+def test_copies_of_a_few_amounts_count_as_those(rows):
+    labels, stable, _ = (np.tile(one[:rows], ROWS // rows) for one in draw_amounts())
+    assert count_distinct([LabelledRows(labels, stable, labels * np.nan)]) == rows
+
+
 @pytest.mark.parametrize("leaves", [2, 16, 200, 2000])
 def test_equal_outputs_of_a_tree_are_no_copies(leaves):
     labels, predictions, _, (confidences, _) = draw_scores(6000, leaves)

@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 import numpy as np
+from sluice_core.api.metric import Metric
 from sluice_core.tally import ModelObjective
 from sluice_core.types import GateQuery, Window
 from sluice_judge.pair_evidence import Concern
@@ -70,7 +71,10 @@ class LabelChecks:
         found = pairs.list_concerns(checks_fit=bool(gate.checks_stable)) * has_all_outcomes
         doubt = doubt or next(iter(found), None)
         tally = replace(
-            window.tally, repeats=pairs.repeats, is_partial=window.tally.is_partial or is_behind
+            window.tally,
+            repeats=pairs.repeats,
+            ranking_loss=pairs.ranking_loss if gate.metric == Metric.RANKING else 0.0,
+            is_partial=window.tally.is_partial or is_behind,
         )
         return replace(window, doubt=doubt.value if doubt else "", tally=tally)
 

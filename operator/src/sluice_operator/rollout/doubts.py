@@ -7,7 +7,7 @@ requests are at fault, both fail alike.
 from dataclasses import replace
 from math import sqrt
 
-from sluice_core.api.metric import LABEL_METRICS
+from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec
 from sluice_core.rules_version import SIXTH_RULES
@@ -21,6 +21,7 @@ SCORES, BOTH = "scores", "both"
 MIN_SHARED_FAILURES = 3
 MAX_FAILURE_RATIO, MAX_DEVIATIONS = 1.25, 3.0
 """The candidate's failures are its own beyond this multiple of stable's rate, plus noise."""
+_CHECKED_METRICS = TALLY_METRICS - {Metric.PREDICTED_TOTAL}
 _SCORE_METRICS = frozenset(
     {Metric.BRIER_SCORE, Metric.LOG_LOSS, Metric.RANKING, Metric.TOP_PRECISION}
 )
@@ -28,7 +29,7 @@ _SCORE_METRICS = frozenset(
 
 def needs_checks(status: Status, gate: Gate) -> bool:
     """Return whether a gate's labelled rows must pass the checks of validity."""
-    is_compared = gate.metric in LABEL_METRICS and gate.comparison is not Comparison.ABSOLUTE
+    is_compared = gate.metric in _CHECKED_METRICS and gate.comparison is not Comparison.ABSOLUTE
     is_due = status.on_trial and not status.going_back and gate.role is not GateRole.OBSERVE
     return is_compared and is_due
 

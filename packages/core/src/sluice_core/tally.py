@@ -170,6 +170,10 @@ class Tally:
         Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)
     ] = field(default_factory=dict)
     """What both sums of losses lack, by column and segment, in one cohort."""
+    cubes: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    """For weighted amounts: the summed cubes of the candidate's loss minus stable's."""
+    ranking_loss: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    """In a shadow, whose ranks are approximate: the exact loss of ROC AUC on its latest pairs."""
     repeats: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """How many labelled pairs of a shadow are worth one, because they are copies. A window without
     this number keeps the earlier one."""

@@ -220,6 +220,8 @@ def _list_obstacles(test: GateHypotheses, usable: UsableTally) -> Iterator[str]:
             f"with its largest errors, the candidate loses {format_loss(test, plain)} on these"
             " rows, which exceeds the margin, so check those rows"
         )
+    if (exact := usable.tally.ranking_loss) > test.margin:
+        yield f"by exact ranks, the candidate loses {format_loss(test, exact)} on the latest labels"
     if segment := usable.find_limited_segment(test):
         yield (
             f"with its largest errors, the candidate exceeds the margin for {segment}, so check"

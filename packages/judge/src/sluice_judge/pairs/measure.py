@@ -54,6 +54,8 @@ class Sample:
     units: Units = field(default_factory=Units)
     corrections: FloatArray | None = None
     """What `losses` lacks, if any loss is limited. See `plain`."""
+    skew: float = 0.0
+    """The typical size of the candidate's extra losses, if they are larger than its gains."""
 
     @property
     def plain(self) -> "Sample":

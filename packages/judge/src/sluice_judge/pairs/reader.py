@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 import numpy as np
 from pydantic import TypeAdapter, ValidationError
+from sluice_core.api.metric import Metric
 from sluice_core.errors import SpecError
 from sluice_core.tally import ReviewedSample, ReviewRows, ReviewTally, Tally, TallyQuery
 from sluice_core.types import GateQuery, Window
@@ -56,6 +57,8 @@ class _Cursor(NamedTuple):
     """The log's mark at `position`."""
     reviews: int | None = None
     """A checksum of the reviewed labels, or None if the tally has no census."""
+    has_plain: bool = False
+    """Whether `Tally.plain` covers all pairs. Earlier releases did not count it."""
 
 
 _CURSOR = TypeAdapter(_Cursor)
@@ -112,6 +115,7 @@ def read_window(
         pairs=cursor.pairs + _count_pairs(pages),
         mark=find_mark(pages[-1].cursor),
         reviews=reviews,
+        has_plain=cursor.has_plain or not cursor.pairs,
     )
     return Window(
         gate=query.gate,
@@ -171,7 +175,10 @@ def _parse_cursor(query: GateQuery, last: int) -> _Cursor:
     if cursor.position > last:  # the ledger is new, or was restored
         since = cursor.since if cursor.since <= last else 0
         return _Cursor(since, since, settings)
-    return cursor if cursor.settings == settings else _Cursor(cursor.since, cursor.since, settings)
+    is_limited = query.tally.is_numeric or query.metric == Metric.LOG_LOSS
+    lacks_plain = query.objective and is_limited and not cursor.has_plain
+    is_valid = cursor.settings == settings and not lacks_plain
+    return cursor if is_valid else _Cursor(cursor.since, cursor.since, settings)
 
 
 def _read_pages(read: ReadPage, position: int, since: int) -> Iterator[PairPage]:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
+from math import inf
 from typing import Self
 
 import numpy as np
@@ -25,6 +26,8 @@ from sluice_judge.pairs.selection import select_cohorts
 from sluice_judge.pairs.unit_choice import Timeline, UnitChoice, build_timeline
 from sluice_judge.pairs.units import Unit
 from sluice_judge.segment_e_values import THIN_SHARE, compute_limits
+
+_DIFFERENCE = Gain(1.0, -1.0, 0.0)
 
 
 class UsableTally:
@@ -61,6 +64,8 @@ class UsableTally:
             matches_flags=tally.matches_flags,
             design_effect=design_effect,
             values_effect=values_effect,
+            skew=max(tally.cubes, 0.0)
+            / (float(_DIFFERENCE.sums(self.total[table.LOSSES])[1]) or inf),
         )
 
     @classmethod
@@ -131,7 +136,7 @@ class UsableTally:
         gain = self.measure.build_gain(test, whole, test.margin)
         return (
             estimate_design_effect(buckets[:, table.USER_LOSSES], losses, gain),
-            estimate_design_effect(buckets[:, table.USER_VALUES], values, Gain(1.0, -1.0, 0.0)),
+            estimate_design_effect(buckets[:, table.USER_VALUES], values, _DIFFERENCE),
         )
 
     def count_column(self, column: str) -> ColumnCounts:

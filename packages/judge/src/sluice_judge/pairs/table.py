@@ -96,6 +96,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
         excess=tuple(map(add, before.excess, more.excess)),
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
+        cubes=before.cubes + more.cubes,
         repeats=more.repeats or before.repeats,
         is_recount=before.is_recount,
         review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
@@ -196,7 +197,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
-    excess, plain = np.zeros(4), Tally()
+    excess, cubes, plain = np.zeros(4), 0.0, Tally()
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = is_marked if measure.only_positives else is_labelled & is_comparable(labels)
@@ -206,6 +207,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         places, corrections = find_corrections(measure, rows, labels, limited, is_counted)
         plain = add_plain(sum_plain(places, sign * corrections, cohorts, page.segments), plain)
         sums[LOSSES] += losses
+        cubes += sign * sum_cubes(rows.query, limited, is_counted)
         excess += sign * measure.sum_excess(rows, labels, is_counted)
         sums[LABELLED_STRATA] += sign * (strata & is_labelled)
         sums[LABELLED:RECEIVED] += sign * np.stack(
@@ -231,11 +233,19 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         days={} if page.days is None else sum_by(page.days, sums[DAY_COLUMNS]),
         outliers=rows.count_outliers(is_new),
         excess=tuple(excess.tolist()),
+        cubes=cubes,
         plain=plain.plain,
         plain_groups=plain.plain_groups,
         weighted=rows.count_weights(is_new),
         is_recount=False,
     )
+
+
+def sum_cubes(query: TallyQuery, losses: FloatArray | BoolArray, is_counted: BoolArray) -> float:
+    """Return `Tally.cubes`."""
+    if not (query.weight and query.is_numeric):
+        return 0.0
+    return float(np.sum(np.diff(losses[:, is_counted], axis=0) ** 3))
 
 
 def sum_users(users: Places | None, sums: FloatArray) -> Cohorts:

@@ -108,7 +108,7 @@ class TableSums:
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
         self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(4)
-        self._plain = Tally()
+        self._plain, self._cubes = Tally(), 0.0
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""
@@ -128,6 +128,7 @@ class TableSums:
         sums[table.LOSSES] = list(map(page.sum, losses))
         self._sums[:, page.cells] += sums
         self._outliers += outliers
+        self._cubes += table.sum_cubes(self.query, limited, is_counted)
         self._excess += measure.sum_excess(rows, labels, is_counted)
         cohort = int(self.cells.cohorts[page.cells[0]])
         span = cohort // table.GROUP_SPAN
@@ -176,6 +177,7 @@ class TableSums:
             groups=groups,
             users=table.sum_users(users, self._sums),
             days={} if days is None else table.sum_by(days, self._sums[table.DAY_COLUMNS]),
+            cubes=self._cubes,
             outliers=(stable, candidate),
             excess=tuple(self._excess.tolist()),
         )

@@ -174,7 +174,7 @@ def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
 def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     measure, sample = usable.measure, usable.sample
     proof = measure.prove(test, sample.effective)
-    if usable.hides_loss(test):
+    if usable.hides_loss(test) or usable.tally.ranking_loss > test.margin:
         proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
     if usable.find_limited_segment(test):
         proof = Proof(

@@ -63,13 +63,20 @@ def _count_repeats(models: Sequence[LabelledRows]) -> float:
     share, is_right = frequencies[kinds[first]] / len(labels), (predictions == labels)[:, first]
     known = np.nan_to_num(confidences[:, first], nan=1.0)
     chance = np.maximum(np.where(is_right, known, 1 - known).max(axis=0), share)
-    is_unlikely = (chance ** (counts - 1) < _UNLIKELY) & (not models[0].is_numeric)
-    is_telling = (counts > 1) & (is_unlikely | (~is_right[0] & (share <= _MAX_LABEL_SHARE)))
+    is_rare = share <= _MAX_LABEL_SHARE
+    if models[0].is_numeric:  # a few copies of an amount are as telling as many pairs
+        is_rare |= (labels[first] != 0) & (len(counts) < _MIN_COPIED)
+        is_telling, weights = ~is_right[0] & is_rare, np.minimum(counts - 1, _MIN_COPIED)
+    else:
+        is_telling = (chance ** (counts - 1) < _UNLIKELY) | (~is_right[0] & is_rare)
+        weights = np.minimum(counts - 1, 1)
     is_mixed = np.bincount(keys, kinds != kinds[first][keys]) > 0
-    copied, mixed = counts[is_telling & ~is_mixed], np.sum(is_telling & is_mixed)
-    if len(copied) < _MIN_COPIED + _MIN_COPIED * mixed:
+    is_copied = is_telling & ~is_mixed
+    if weights[is_copied].sum() < _MIN_COPIED * (1 + weights[is_telling & is_mixed].sum()):
         return 1.0
-    return float(np.where(is_mixed, 1, np.minimum(counts, copied.max())) @ counts / len(labels))
+    return float(
+        np.where(is_mixed, 1, np.minimum(counts, counts[is_copied].max())) @ counts / len(labels)
+    )
 
 
 def _hash_outputs(predictions: Values, confidences: Values) -> NDArray[np.uint64]:

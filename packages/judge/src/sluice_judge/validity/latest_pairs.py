@@ -4,17 +4,17 @@ from collections import Counter, deque
 from typing import Any, Final
 
 import numpy as np
-from sluice_core.tally import ModelObjective
+from sluice_core.tally import ModelObjective, TallyQuery
 
 from sluice_judge.pair_evidence import READING_CONCERNS, Concern
 from sluice_judge.pairs.reader import MAX_PAGES, ReadPage
-from sluice_judge.pairs.rows import PairPage, is_comparable, is_present
+from sluice_judge.pairs.rows import PairPage, compute_scores, is_comparable, is_present, rank_values
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
 from sluice_judge.policy import AMOUNT
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.copies import SAMPLE_ROWS, count_distinct, mix_keys
 from sluice_judge.validity.flaws import Flaw, list_flaws
-from sluice_judge.validity.rows import split_models
+from sluice_judge.validity.rows import LabelledRows, split_models
 
 _Row = tuple[Any, ...]
 """The day, the label, both predictions, and both confidences or -1."""
@@ -35,8 +35,8 @@ class LatestPairs:
         self._labels = self._changes = 0
         self._labelled_days = set[int]()
         self._flaws: tuple[Flaw, ...] = ()
-        self.repeats = 0.0
-        """See `Tally.repeats`."""
+        self.repeats = self.ranking_loss = 0.0
+        """See `Tally` for both."""
 
     def read(self, read: ReadPage) -> bool:
         """Add the next changes of the pair log, and return whether it has more."""
@@ -95,5 +95,16 @@ class LatestPairs:
         table = table.select(np.logical_and(*is_present(table.predictions)))
         models = split_models(table, np.flatnonzero(is_comparable(table.labels)))
         distinct = count_distinct(models)
+        if self._objective.has_probabilities:
+            self.ranking_loss = _compare_rankings(models, self._objective.positive)
         self.repeats = round(self._labels / distinct, 2) if distinct else float(bool(self.repeats))
         self._flaws = tuple(list_flaws(table, self._objective, counts_days=False))
+
+
+def _compare_rankings(models: list[LabelledRows], positive: str | None) -> float:
+    """Return stable's ROC AUC minus the candidate's. See `pairs.losses.Ranking`."""
+    is_positive, query = models[0].labels == positive, TallyQuery(positive=positive)
+    if is_positive.all() or not is_positive.any():
+        return 0.0
+    old, new = (rank_values(compute_scores(query, *one[1:]))[is_positive] for one in models)
+    return round(float(np.mean(old - new) / (1 - is_positive.mean())), 6)
