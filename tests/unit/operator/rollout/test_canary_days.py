@@ -126,6 +126,11 @@ def test_an_accepted_bad_day_does_not_undo_the_promotion():
     assert canary.label(1, seconds=HOUR).label(1).outcome == "Baking"
 
 
+@pytest.mark.parametrize(("ratio", "outcome"), [(1.6, "RolledBack"), (0.9, "Baking")])
+def test_harm_that_would_pause_a_canary_undoes_its_bake(ratio, outcome):
+    assert Canary(bake="96h", onHarm="Pause").label(0.9, ratio).outcome == outcome
+
+
 def test_labels_that_mature_after_the_split_need_no_days():
     assert Canary(bake="96h").label(0.9, 1.6).outcome == "RolledBack"
 

@@ -8,8 +8,11 @@ from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
 from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Observation, Revision, Routes, Verdict
+from sluice_judge.pair_evidence import Concern
 
+from sluice_operator.rollout.concerns import find_concerns
 from sluice_operator.rollout.gates import (
     find_enforced_gates,
     find_harmful_gate,
@@ -114,8 +117,8 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
     if not (status.on_trial or status.phase is Phase.BAKING) or judged is None:
         return None
     gate = find_harmful_gate(spec, status)
-    if gate is not None:
-        return format_verdict(gate.name, status.gates[gate.name])
+    if name := gate.name if gate else _find_unpausable_harm(spec, status, seen):
+        return format_verdict(name, status.gates[name])
     if is_outage_shared(spec, status, seen):
         return None
     if judged.name in seen.serving.failed:
@@ -123,6 +126,14 @@ def _find_harm(spec: Spec, status: Status, seen: Observation) -> str | None:
         return Message("CandidateFailed", f"{name} failed: {why}", revision=name, detail=why)
     rejections = _find_rejections(spec, status, judged, seen)
     return rejections or _find_long_outage(spec, status, judged, seen)
+
+
+def _find_unpausable_harm(spec: Spec, status: Status, seen: Observation) -> str:
+    """A bake has no pause, so harm that would pause undoes it. The follow-up judges pairs."""
+    if status.phase is not Phase.BAKING or seen.rules < PROOF_RULES:
+        return ""
+    harmed = (name for name, one in find_concerns(spec, status).items() if one is Concern.HARM)
+    return next((name for name in harmed if not status.gates[name].evidence.paired), "")
 
 
 def _find_rejections(spec: Spec, status: Status, judged: Revision, seen: Observation) -> str | None:
