@@ -103,8 +103,9 @@ def test_a_candidate_waits_for_an_interface_that_is_about_to_be_scraped(laptop):
 def test_an_unreadable_interface_holds_until_it_is_read_or_waived(laptop, strategy, is_accepted):
     laptop.comparison = ModelComparison(unknown="not scraped")
     laptop.apply(**strategy).pass_time(timedelta(hours=1))
-    hold = laptop.run(2).status.holds[0]
-    assert (laptop.status.phase, hold.needs_user) == (Phase.PREPARING, True)
+    assert laptop.run(2).status.phase is Phase.PREPARING
+    hold = laptop.status.holds[0]
+    assert hold.needs_user
     assert "unchecked" in hold.remedy
     if is_accepted:
         laptop.apply(**strategy, compatibility={"accept": ["unchecked"]})
@@ -118,7 +119,8 @@ def test_no_step_ends_while_the_source_of_a_built_in_guardrail_is_down(laptop):
     laptop.apply(strategy={"type": "Canary", "steps": steps})
     laptop.world.metrics_down = True
     status = laptop.run(15).status
-    assert (status.peak_weight, status.holds[0].kind) == (10, "NoMetrics")
+    assert status.peak_weight == 10
+    assert status.holds[0].kind == "NoMetrics"
     assert "canary-quality" in status.holds[0].subjects
     laptop.world.metrics_down = False
     assert laptop.run(15).status.peak_weight == 100
