@@ -2,10 +2,9 @@
 
 import pyarrow as pa
 import pytest
+from sluice_base.labels import FALSE, TRUE
 from sluice_components.table.convert import convert_column
 from sluice_ledger.label_parser import (
-    FALSE,
-    TRUE,
     LabelParser,
     labels_agree,
     may_be_predicted,

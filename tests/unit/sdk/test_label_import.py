@@ -21,10 +21,10 @@ from deltalake import DeltaTable, write_deltalake
 from sluice import SluiceWarning, Submission
 from sluice.services.labels.incremental import query_reader, recent_rows, run, sender
 from sluice.services.labels.incremental.progress import Part
+from sluice_base.labels import parse_number
 from sluice_cli.commands.ledger import app
 from sluice_ledger.errors import StoreError
 from sluice_ledger.label_health import list_failed_imports, read_arrivals
-from sluice_ledger.label_parser import parse_number
 from sluice_ledger.monitoring import Document
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger

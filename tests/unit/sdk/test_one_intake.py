@@ -17,13 +17,16 @@ from sluice.services.labels.incremental.progress import Progress
 from sluice.services.labels.outcome_files import read_labels
 from sluice.services.labels.outcomes import build_labels
 from sluice_base.errors import CodedError
+from sluice_base.labels import parse_number
 from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_column
 from sluice_components.table.format import TableFormat
 from sluice_components.table.read import read_table
 from sluice_components.table.stream import iter_pieces
-from sluice_ledger.label_parser import LabelParser, parse_number, refusal_reason
+from sluice_ledger.label_parser import LabelParser, refusal_reason
 from sluice_ledger.pair_spelling import PairSpelling
+from sluice_monitor.performance.scores import parse_amount
+from sluice_package.extraction import PredictionReader, UnreadableBodyError
 from sluice_package.portable.time_text import parse_written_time
 from sluice_package.schema import ColumnType
 from support.compare import build_rows
@@ -258,3 +261,37 @@ def test_dates_that_give_different_verdicts_need_a_choice():
     with pytest.raises(InvalidInputError, match="Safe by 'ordered', Inconclusive by 'shipped'"):
         sluice.compare(rows, **CLASSES)
     assert sluice.compare(rows.assign(shipped=np.roll(ROWS.day, 9)), **CLASSES).verdict == "Safe"
+
+
+@pytest.mark.parametrize(
+    ("classes", "value"),
+    [
+        (("refund", "keep"), " Refund"),
+        (("true", "false"), "WAHR"),
+        (("1.1", "1.10"), 1.1),
+        (("9007199254740992", "9007199254740993"), "9007199254740992.0"),
+    ],
+)
+def test_a_servers_prediction_matches_a_class_like_a_label(classes, value):
+    reader = PredictionReader({"prediction": "p", "classes": classes})
+
+    assert reader.read({"p": [value]}).predictions == [reader.classes[0]]
+
+
+@pytest.mark.parametrize("value", [0, "0", True])
+def test_a_servers_index_or_flag_is_not_read_as_a_named_class(value):
+    with pytest.raises(UnreadableBodyError, match="not in response"):
+        PredictionReader({"prediction": "p", "classes": ("yes", "no")}).read({"p": [value]})
+
+
+def test_the_monitor_reads_the_numbers_that_the_ledger_accepts():
+    found = list(map(parse_amount, ("12,5", "1e3", "1_000", "1,234", "1e999")))
+
+    np.testing.assert_array_equal(found, [12.5, 1000, np.nan, np.nan, np.nan])
+
+
+@pytest.mark.parametrize("label", ["$4,210.50", "17 EUR", "($3.25)", "1,250,000", "4 210,5"])
+def test_the_ledger_names_the_currency_or_separator_in_a_single_label(label):
+    reason = refusal_reason(label, [LabelParser((), are_texts=False)])
+
+    assert "currency or thousands separators" in reason

@@ -6,8 +6,8 @@ from typing import Final
 
 import numpy as np
 from pydantic import BaseModel, Field
+from sluice_base.labels import parse_number
 from sluice_core.api.server import Server, ServerResponse
-from sluice_ledger.label_parser import parse_number
 from sluice_ledger.logs import LATE, LoggedVersion
 from sluice_ledger.monitoring import LabelledAnswer, SummaryPage
 from sluice_ledger.prediction_log import LoggedPrediction, PredictionPage

@@ -7,8 +7,9 @@ from typing import NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.labels import are_codes
 from sluice_judge.pairs.rows import UNKNOWN_CLASS, is_comparable
-from sluice_ledger.label_parser import LabelParser, are_codes, describe_renamed
+from sluice_ledger.label_parser import LabelParser, describe_renamed
 from sluice_package.portable.problems import format_names
 from sluice_package.schema import Column, ColumnType
 

@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.labels import parse_number
 from sluice_ledger.interface import Ledger
-from sluice_ledger.label_parser import parse_number
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import RecordedRows, iterate_inputs
 from sluice_package.schema import ColumnType

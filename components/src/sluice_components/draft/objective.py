@@ -4,7 +4,7 @@ import re
 from collections import Counter
 from dataclasses import dataclass
 
-from sluice_ledger.label_parser import TRUE
+from sluice_base.labels import TRUE
 from sluice_package.objective import (
     RARE_SHARE,
     Goal,

@@ -5,7 +5,8 @@ from typing import Any
 
 import numpy as np
 from numpy.typing import NDArray
-from sluice_ledger.label_parser import LabelParser, are_codes
+from sluice_base.labels import are_codes
+from sluice_ledger.label_parser import LabelParser
 
 from sluice_components.model_inputs import class_text
 

@@ -10,8 +10,8 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.labels import SAVED_FALSE, SAVED_TRUE
 from sluice_base.text import Option, Text
-from sluice_ledger.label_parser import SAVED_FALSE, SAVED_TRUE
 from sluice_package.imported.description import Input
 from sluice_package.imported.model import convert_column
 from sluice_package.schema import Column, ColumnType

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_base.labels import FALSE, TRUE
 from sluice_package.portable.number_text import AMBIGUOUS, PLAIN
 from sluice_package.portable.time_text import LAST_SURE_YEAR
 from sluice_package.schema import ColumnType

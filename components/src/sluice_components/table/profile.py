@@ -16,7 +16,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from numpy.typing import NDArray
-from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_base.labels import FALSE, TRUE
 from sluice_package.schema import ColumnType
 from typing_extensions import override
 

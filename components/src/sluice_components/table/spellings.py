@@ -10,7 +10,7 @@ from typing import Any, Final, TypeAlias
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_base.labels import FALSE, TRUE
 from sluice_package.portable.number_text import SYMBOLS, parse_number
 from sluice_package.portable.spelling import Spelling
 from sluice_package.schema import ColumnType

@@ -8,7 +8,8 @@ error, to which all larger errors are clipped.
 from collections.abc import Sequence
 from math import fsum, inf, isfinite
 
-from sluice_ledger.label_parser import parse_number
+from sluice_base.labels import parse_number
+
 from sluice_ledger.score import parse_score
 
 LARGEST_ERROR = 1e100

@@ -1,18 +1,9 @@
-"""Reads labels and predictions as classes or numbers, for every command and every gate.
+"""Judges labels against predictions, with the rules of `sluice_base.labels`.
 
-The rules apply in this order:
-
-1. A label that is spelled like a class is that class.
-2. Case, surrounding whitespace and the Unicode form are ignored, unless they tell classes apart.
-3. A number matches an equal class: `1`, `1.0` and `1,0` are the same. `1,234` is ambiguous. Among
-   classes that are strings, only whole numbers match like this, because `1.1` and `1.10` are codes.
-4. If the classes are true and false in any spelling, every spelling of a boolean matches.
-5. For a regression, a label is any finite number.
-
-Any other label is of an unknown class, and counts as an error. See `LabelParser.may_be_class`.
+A label that matches no class counts as an error. See `LabelParser.may_be_class`.
 
 The model server declares a revision's classes (`Target`). For a revision without a declaration, the
-prediction decides: a number is compared by rule 2, and anything else by rule 3.
+prediction decides: a number is compared by rule 3, and anything else as text.
 """
 
 import re
@@ -20,26 +11,19 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from decimal import Decimal
 from difflib import SequenceMatcher
-from functools import lru_cache, partial
-from math import isfinite
-from unicodedata import normalize
+from functools import cached_property, lru_cache
+
+from sluice_base.labels import (
+    ClassMatcher,
+    explain_no_number,
+    is_missing_marker,
+    is_number,
+    parse_number,
+    parse_truth_value,
+)
 
 from sluice_ledger.records import Target, canonical_text
 
-SAVED_TRUE = frozenset(
-    {"true", "wahr", "vrai", "verdadero", "verdadeiro", "vero", "waar", "prawda"}
-)
-SAVED_FALSE = frozenset({"false", "falsch", "faux", "falso", "onwaar", "fałsz"})
-"""The localized spellings of booleans that spreadsheets write when they save a file."""
-TRUE = SAVED_TRUE | {"t", "yes", "y", "ja", "1"}
-FALSE = SAVED_FALSE | {"f", "no", "n", "nein", "0"}
-"""Case-insensitive spellings of booleans. Ingestion parses table columns the same way."""
-_NUMBER = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]{1,6})?")
-_COMMA = re.compile(r"([-+]?[0-9]+),([0-9]+)")
-_THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2},[0-9]{3}")
-_NO_VALUE = re.compile(
-    r"\\N|#?N/?A|<NA>|NaN|NaT|\(?null\)?|None|nil|pending|unlabell?ed|tbd|[-?.\s]*", re.IGNORECASE
-)
 _MIN_RENAMED = 5
 _MIN_MISSPELT, _ALIKE = 0.05, 0.8
 """A class has a second spelling if this share of its labels has a name that is this similar."""
@@ -47,82 +31,12 @@ _SHOWN = 20
 """Maximum number of classes listed in a message."""
 
 
-def parse_number(text: str) -> Decimal | None:
-    """Parse a number, or return None if the text is not a number or is ambiguous."""
-    text = text.strip()
-    if _NUMBER.fullmatch(text):
-        return Decimal(text)
-    comma = _COMMA.fullmatch(text)
-    if comma and not _THOUSANDS.fullmatch(text):
-        return Decimal(f"{comma[1]}.{comma[2]}")
-    return None
-
-
-def _is_number(text: str) -> bool:
-    return parse_number(text) is not None
-
-
-def parse_truth_value(text: str) -> Decimal | None:
-    """Parse a boolean as 1 or 0, or return None if the text is not a boolean."""
-    word = text.strip().casefold()
-    if word in TRUE:
-        return Decimal(1)
-    return Decimal(0) if word in FALSE else None
-
-
-def is_missing_marker(text: str) -> bool:
-    """Return whether databases and spreadsheets write this for a missing value, such as `NULL`."""
-    return _NO_VALUE.fullmatch(text.strip()) is not None
-
-
-def fold_class(text: str, *, are_texts: bool = False, are_truths: bool = False) -> Decimal | str:
-    """Return what all spellings of a class have in common."""
-    number = parse_number(text)
-    if number is None and are_truths:
-        number = parse_truth_value(text)
-    if number is None or (are_texts and number != number.to_integral_value()):
-        return normalize("NFC", text.strip()).casefold()
-    return number
-
-
-def denote_truths(classes: Iterable[str]) -> bool:
-    """Return whether there are classes, and all of them are spellings of true or false."""
-    keys = {fold_class(one, are_truths=True) for one in classes}
-    return bool(keys) and keys <= {0, 1}
-
-
-def are_codes(classes: Collection[str]) -> bool:
-    """Return whether classes must be strings: words, or equal numbers such as `1.1` and `1.10`."""
-    numbers = set(map(parse_number, classes))
-    return None in numbers or len(numbers) < len(classes)
-
-
-class LabelParser:
+class LabelParser(ClassMatcher):
     """Parses the labels of one revision."""
 
-    def __init__(self, classes: tuple[str, ...], *, are_texts: bool) -> None:
-        """See `Target` for the arguments."""
-        self.classes = classes
-        self._named = {text.strip(): text for text in reversed(classes)}
-        self._named |= {text: text for text in classes}
-        self._fold = partial(fold_class, are_texts=are_texts, are_truths=denote_truths(classes))
-        self._folded: dict[Decimal | str, str | None] = {}
-        for text in classes:
-            key = self._fold(text)
-            self._folded[key] = None if key in self._folded else text
-        for text in classes:  # an uploaded file has the class `$5` as a plain number
-            if (price := parse_number(text.strip("$€£¥₹"))) is not None:
-                self._folded.setdefault(self._fold(str(price)), text)
-        self._kinds = set(map(_is_number, classes))
-
-    def find_class(self, label: str) -> str | None:
-        """Return the class that a label denotes, spelled as in predictions, or None."""
-        if label in self._named:
-            return self._named[label]
-        if self.classes:
-            return self._named.get(label.strip(), self._folded.get(self._fold(label)))
-        number = parse_number(label)
-        return str(number) if number is not None and isfinite(float(number)) else None
+    @cached_property
+    def _kinds(self) -> set[bool]:
+        return set(map(is_number, self.classes))
 
     def may_be_class(self, label: str) -> bool:
         """Return whether a label is valid, if only as a class that this revision does not know.
@@ -131,7 +45,7 @@ class LabelParser:
         """
         if self.find_class(label) is not None:
             return True
-        return _is_number(label) in self._kinds and not is_missing_marker(label)
+        return is_number(label) in self._kinds and not is_missing_marker(label)
 
     def spell(self, label: str) -> str:
         """Return the class that a label denotes, even if this revision lacks it."""
@@ -202,7 +116,7 @@ def may_be_predicted(label: str, words: Collection[str | None]) -> bool:
     """
     if not words or label in words or None in words:
         return True
-    if parse_number(label) is not None and any(word and _is_number(word) for word in words):
+    if parse_number(label) is not None and any(word and is_number(word) for word in words):
         return True
     return any(word and texts_match(word, label) for word in words)
 
@@ -231,7 +145,7 @@ def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
             return ""
     classes = tuple(dict.fromkeys(text for one in asked if one for text in one.classes))
     if not classes:
-        return f"label {label!r} {_explain_no_number(label)}"
+        return f"label {label!r} {explain_no_number(label)}"
     return (
         f"label {label!r} is not a class of the model; its classes are {_format_classes(classes)}"
     )
@@ -284,15 +198,6 @@ def is_lacked_class(
     others = (one for who, one in parsers.items() if who[0] == by[0] and one.classes)
     found = ((one, name) for one in others if (name := one.find_class(label)) is not None)
     return bool(own) and any(name not in map(one.find_class, own) for one, name in found)
-
-
-def _explain_no_number(label: str) -> str:
-    if _THOUSANDS.fullmatch(label.strip()):
-        whole, _, rest = label.strip().partition(",")
-        return f"is ambiguous; write either {whole}{rest} or {whole}.{rest}"
-    if label.endswith("%") and (number := parse_number(label[:-1])) is not None:
-        return f"is ambiguous; write either {number} or {number / 100}, as the model predicts it"
-    return "is not a finite number; a regression model needs a label such as 12.5"
 
 
 def is_impossible(

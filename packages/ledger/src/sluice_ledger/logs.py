@@ -1,15 +1,15 @@
 """Log-only mode: which versions applications may log, and what the operator reads about them."""
 # ruff: noqa: S608 - all statements are built from constants
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Self
 
 from pydantic import BaseModel
+from sluice_base.labels import are_codes, spell_classes
 
-from sluice_ledger.label_parser import are_codes, parser_for
+from sluice_ledger.label_parser import parser_for
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Target
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
@@ -20,7 +20,6 @@ LATE = ".batch"
 """The same for late rows of a split. As with batches, only the monitor reads them."""
 MAX_CHI_SQUARED = 12.0
 """Above it, two parts of a period have different weights. One test errs in 0.05% of the cases."""
-_TRUTHS = {"false": "0", "true": "1"}
 _FIRST_REQUESTS = f"""
 SELECT deployment, revision, sequence, confidence FROM prediction WHERE request_id IN (
     SELECT request_id FROM prediction
@@ -48,13 +47,11 @@ class LoggedVersion(BaseModel, frozen=True):
         cls, deployment: str, revision: str, classes: Sequence[str], positive: str | None
     ) -> Self:
         """Spell the classes as a package does: `1` for `1.0` and for `true`."""
-        names = tuple(re.sub(r"^(-?\d+)\.0+$", r"\1", one) for one in classes)
-        if sorted(map(str.lower, classes)) == sorted(_TRUTHS):
-            names = tuple(_TRUTHS[one.lower()] for one in classes)
+        names = spell_classes(classes)
         target = Target(
             deployment=deployment, revision=revision, classes=names, are_texts=are_codes(names)
         )
-        if len(names) != len(_TRUTHS):
+        if len(names) != 2:  # noqa: PLR2004 - not binary
             return cls(target=target)
         return cls(target=target, positive=parser_for(target).find_class(positive or names[1]))
 

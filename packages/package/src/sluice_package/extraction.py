@@ -13,6 +13,7 @@ from urllib.parse import parse_qsl
 import jmespath
 from jmespath.functions import Functions, signature
 from jmespath.visitor import TreeInterpreter
+from sluice_base.labels import ClassMatcher, are_codes, is_number, spell_classes
 
 from sluice_package.errors import PackageError
 from sluice_package.portable.problems import format_names, format_value
@@ -26,7 +27,6 @@ ROUNDING: Final = 0.01
 _FLOAT_ERROR: Final = 1e-5
 _BINARY: Final = 2
 _CONTAINERS: Final = frozenset({list, dict})
-_TRUTHS: Final = {"false": "0", "true": "1"}
 _ENVELOPES: Final = ("instances", "examples", "dataframe_records", "dataframe_split")
 _NAME: Final = re.compile(r"(?!.*\d{4})[\w<>=.+-]{0,32}")
 """Other text of a body may be personal data, and causes reach the audit log."""
@@ -135,13 +135,6 @@ def parse_form(text: str) -> dict[str, str] | None:
     return fields
 
 
-def spell_classes(classes: Sequence[str]) -> tuple[str, ...]:
-    """Return classes as packages and the ledger spell them: `1` for `1.0` and for `true`."""
-    if sorted(one.lower() for one in classes) == sorted(_TRUTHS):
-        return tuple(_TRUTHS[one.lower()] for one in classes)
-    return tuple(re.sub(r"^(-?\d+)\.0+$", r"\1", one) for one in classes)
-
-
 class PredictionReader:
     """Reads responses as a plain `spec.model.response` describes them."""
 
@@ -160,12 +153,9 @@ class PredictionReader:
         """Whether a document is the text of a response, instead of its JSON."""
         declared = tuple(response.get("classes") or ())
         self.classes = spell_classes(declared)
-        numbers = {number: one for one in self.classes if math.isfinite(number := _to_number(one))}
-        self.are_texts = len(numbers) < len(self.classes)
+        self.are_texts = are_codes(self.classes)
         """Whether labels must match a class exactly, because the classes are not numbers."""
-        self._names: dict[Any, str] = dict(zip(declared, self.classes, strict=True))
-        self._names.update(numbers)
-        self._names |= {one: one for one in self.classes}
+        self._matcher = ClassMatcher(self.classes, are_texts=self.are_texts)
         self.score_names = ScoreNames(response.get("score") or "", self.classes, self._find_class)
         self.has_named_scores = False
         """Whether the latest response had a class name beside each score."""
@@ -173,7 +163,7 @@ class PredictionReader:
         self.has_confidence = bool(self._score or self._confidence)
         self.positive: str | None = None
         if len(declared) == _BINARY:
-            self.positive = self._names.get(response.get("positive") or declared[1])
+            self.positive = self._find_class(response.get("positive") or declared[1])
         self._threshold = float(response.get("threshold") or 0.5)
         if problem := self._find_contradiction():
             raise InvalidExpressionError(problem, code="InvalidExpression")
@@ -218,10 +208,13 @@ class PredictionReader:
         return ""
 
     def _find_class(self, value: Any) -> str | None:
-        found = None if type(value) in _CONTAINERS else self._names.get(value)
-        if found is None and type(value) is str:
-            found = self._names.get(_to_number(_TRUTHS.get(value.lower(), value)))
-        return found
+        if value is None or type(value) in _CONTAINERS or not self.classes:
+            return None
+        found = self._matcher.find_class(text := str(value))
+        if found is None or found.lower() == text.lower() or is_number(found):
+            return found
+        # In a response, 0 may be the index of `yes`, and `true` may mark the best class.
+        return None if type(value) is bool or is_number(text) else found
 
     def _read_class(self, value: Any) -> str:
         if (found := self._find_class(value)) is None:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from sluice_ledger.label_parser import FALSE, TRUE
+from sluice_base.labels import FALSE, TRUE
 from sluice_package.portable.columns import Columns
 from sluice_package.portable.fields import fill_absent
 from sluice_package.portable.spelling import Spelling

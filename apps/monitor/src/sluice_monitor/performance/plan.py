@@ -15,7 +15,7 @@ from sluice_package.shares import Floats
 from sluice_package.summary import Summary
 
 from sluice_monitor.performance.history import History
-from sluice_monitor.performance.scores import parse_number
+from sluice_monitor.performance.scores import parse_amount
 
 WIDTH: Final = 6
 ROWS, ABOVE, BELOW, ABOVE_SQUARES, BELOW_SQUARES, PRODUCTS = range(WIDTH)
@@ -51,8 +51,8 @@ class Plan:
 
     def score(self, answers: Sequence[LabelledAnswer]) -> Floats:
         """Return one row of sums for each label."""
-        parse = parse_number if self.objective.goal is Goal.AMOUNT else str
-        kind = np.float64 if parse is parse_number else object
+        parse = parse_amount if self.objective.goal is Goal.AMOUNT else str
+        kind = np.float64 if parse is parse_amount else object
         rows = LabelledRows(
             np.array([parse(one.label) for one in answers], dtype=kind),
             np.array([parse(one.prediction) for one in answers], dtype=kind),

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import numpy as np
+from sluice_base.labels import parse_number
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_package.holdout import MAX_CLASSES, Calibration, Places
 from sluice_package.holdout_measures import compute_error_losses
@@ -48,8 +49,8 @@ def score_answers(reference: Reference, answers: Sequence[LabelledAnswer]) -> Sc
         cells, kinds = calibration.place_confidences(said, confidences), 2 * outcomes + (losses > 0)
         has_cell = np.isfinite(confidences) | (calibration.levels == 1)
     else:
-        predicted = np.array([parse_number(one.prediction) for one in answers])
-        errors = np.array([parse_number(one.label) for one in answers]) - predicted
+        predicted = np.array([parse_amount(one.prediction) for one in answers])
+        errors = np.array([parse_amount(one.label) for one in answers]) - predicted
         is_unreadable, outcomes = np.isnan(errors), (errors > 0).astype(np.intp)
         quantile = reference.performance.quantile if reference.performance else None
         losses, has_cell = compute_error_losses(np.nan_to_num(errors), quantile), ~is_unreadable
@@ -78,10 +79,7 @@ def select_tested(sums: Floats) -> tuple[Floats, Floats]:
     )
 
 
-def parse_number(text: str) -> float:
+def parse_amount(text: str) -> float:
     """Return the number, or NaN if the text is not a number that can be summed."""
-    try:
-        number = float(text)
-    except ValueError:
-        return math.nan
+    number = math.nan if (exact := parse_number(text)) is None else float(exact)
     return number if abs(number) < MAX_NUMBER else math.nan

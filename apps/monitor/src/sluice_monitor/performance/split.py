@@ -13,7 +13,7 @@ from sluice_package.objective import Goal, Objective
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats
 
-from sluice_monitor.performance.scores import parse_number
+from sluice_monitor.performance.scores import parse_amount
 
 USUAL_SKILL: Final = 2.0
 """The skill that is assumed, with a variance of 1, as far as a small hold-out leaves it open."""
@@ -33,7 +33,7 @@ class Split:
     def count(self, answers: Sequence[LabelledAnswer]) -> Floats:
         """Return 1 for each usable row, then whether it is a hit, miss, false flag or none."""
         if not self.subject:
-            pairs = [(parse_number(one.label), parse_number(one.prediction)) for one in answers]
+            pairs = [(parse_amount(one.label), parse_amount(one.prediction)) for one in answers]
             numbers = np.array(pairs)
             (truth, flags), is_used = self.limit < numbers.T, np.isfinite(numbers).all(axis=1)
         else:

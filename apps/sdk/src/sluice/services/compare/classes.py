@@ -7,14 +7,9 @@ from typing import Final
 
 import numpy as np
 from numpy.typing import NDArray
+from sluice_base.labels import denote_truths, fold_class, is_missing_marker
 from sluice_base.text import Text
-from sluice_ledger.label_parser import (
-    LabelParser,
-    denote_truths,
-    describe_renamed,
-    fold_class,
-    is_missing_marker,
-)
+from sluice_ledger.label_parser import LabelParser, describe_renamed
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError

@@ -6,12 +6,12 @@ from datetime import datetime
 from itertools import compress
 from typing import Any
 
+from sluice_base.labels import FALSE, TRUE
 from sluice_base.text import USE_CLUSTER, Text
 from sluice_features.definition import ViewSpec
 from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.keys import parse_part, to_datetime
 from sluice_features.online.writer import read_clock
-from sluice_ledger.label_parser import FALSE, TRUE
 from sluice_package.portable.spelling import Spelling, has_lost_digits
 from sluice_package.subjects import list_paddings
 

@@ -5,18 +5,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
+from sluice_base.labels import is_missing_marker, parse_number, parse_truth_value
 from sluice_base.text import Phrase, Text
 from sluice_client import LogStats
 from sluice_client.logger import BATCH_ROWS
 from sluice_components.table.units import PERCENT
 from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.label_parser import (
-    LabelParser,
-    is_missing_marker,
-    parse_number,
-    parse_truth_value,
-)
+from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.server.logs import MAX_SPLIT_AGE_SECONDS
 
 from sluice.services.installation.target import Target

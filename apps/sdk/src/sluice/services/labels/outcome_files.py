@@ -7,11 +7,12 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 from typing import Generic, NamedTuple, TypeVar
 
+from sluice_base.labels import parse_number
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
 from sluice_components.table.totals import CAPTION
 from sluice_ledger.batch import Contradiction, digest_user
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.label_parser import parse_number, texts_match
+from sluice_ledger.label_parser import texts_match
 from sluice_ledger.records import KpiEvent, Label
 from sluice_ledger.validation import MAX_ROW, validate_records
 

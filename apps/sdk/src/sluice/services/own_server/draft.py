@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import pandas as pd
 from pydantic import ValidationError
+from sluice_base.labels import spell_classes
 from sluice_base.text import Option, Text
 from sluice_components.model_inputs import class_text
 from sluice_components.objective import require_fit
@@ -22,7 +23,6 @@ from sluice_kube.resources import Object
 from sluice_package.extraction import (
     Expression,
     count_rows,
-    spell_classes,
 )
 from sluice_package.objective import CLEAR_MINORITY, Goal, Objective, find_rare_class, infer_goal
 from sluice_package.package import ModelPackage

@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_base.labels import parse_number
 from sluice_components.credentials import strip_login
 from sluice_components.ingest.database import create_engine, expand_query, iter_query
 from sluice_components.project.source import Source
 from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.label_parser import parse_number
 
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.progress import POSITIONS, Part
