@@ -50,6 +50,10 @@ FAULTS = {
 }
 """How the oracle reports each fault of the rules before holds, and a history that shows it."""
 RARE_HISTORIES = {
+    "a harmful server is resumed while it replaces an unavailable one": [
+        *(("server", "canary"), START, ("fail", "stable"), WAIT, ("wait", 31)),
+        *(("send_requests", "failing"), PROCEED),
+    ],
     "the backtest step is deleted after its finding": [
         *(("package", "default", "built-in"), START, ("backtest", "trade-off"), WAIT),
         *(("edit", "delete step", 0), WAIT),

@@ -22,7 +22,7 @@ from sluice_operator.rollout.concerns import (
 )
 from sluice_operator.rollout.findings import describe_findings, find_findings
 from sluice_operator.rollout.follow_up import OVERTURNED, find_contradictions
-from sluice_operator.rollout.gates import find_unproven
+from sluice_operator.rollout.gates import find_harmful_gate, find_unproven
 from sluice_operator.rollout.hold_keys import build_concern_key
 from sluice_operator.rollout.holds import forbids_next_step, list_later_holds
 from sluice_operator.rollout.rules.attempts import start_undo
@@ -186,6 +186,8 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
         text = f"is not possible: run `sluice rollout accept {status.deployment}`, or abort"
         why = Message("AcceptanceRequired", text)
         return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    if status.has_failed_over and seen.rules >= PROOF_RULES and find_harmful_gate(spec, status):
+        return None  # it would get its weight back despite the harm, so only an abort is possible
     return resume_rollout(end_interruption(spec, status), seen, format_cause(action))
 
 
