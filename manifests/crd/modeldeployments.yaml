@@ -1508,6 +1508,28 @@ spec:
                     enum:
                     - Undo
                     - Report
+                  scoring:
+                    description: Continues to compare a model with the previous one, if its rollout had
+                      a shadow.
+                    type: object
+                    properties:
+                      period:
+                        description: For how long. `0s` unloads the previous model after the bake. The
+                          default is 365 days, or `0s` for a model behind a URL. A longer period applies
+                          from the next promotion.
+                        type: string
+                        maxLength: 20
+                        pattern: ^\b([0-9]{1,6}(\.[0-9]{1,3})?w)?([0-9]{1,6}(\.[0-9]{1,3})?d)?([0-9]{1,6}(\.[0-9]{1,3})?[hms]|[0-9]{1,6}ms){0,4}$
+                        x-kubernetes-validations:
+                        - rule: (168*int(duration('0s'+self.find('[0-9.]+w').replace('w','h'))) + 24*int(duration('0s'+self.find('[0-9.]+d').replace('d','h')))
+                            + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
+                          message: longer than a year; use at most 365d
+                      percent:
+                        description: The share of requests to mirror. The default is that of the shadow,
+                          and falls to 10 above 10,000 mirrored rows a day, and to 1 above 200,000.
+                        type: integer
+                        maximum: 100
+                        minimum: 1
               monitor:
                 description: Monitoring settings for the stable revision. If unset, the defaults apply.
                 type: object
@@ -3353,7 +3375,7 @@ spec:
                         maxLength: 253
                         pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
               standby:
-                description: A former stable revision, kept loaded for `spec.fallback`.
+                description: A former stable revision, kept loaded for `spec.fallback` or `rollback.scoring`.
                 type: object
                 properties:
                   name:
@@ -4537,6 +4559,45 @@ spec:
                     description: Why the model still serves despite proven harm.
                     type: string
                     maxLength: 4096
+                  scoring:
+                    description: The comparison with the previous model on requests after the promotion.
+                    type: object
+                    properties:
+                      since:
+                        description: The time of the promotion.
+                        type: string
+                        format: date-time
+                      until:
+                        description: When mirroring ends. Labels for its rows count until the follow-up
+                          ends.
+                        type: string
+                        format: date-time
+                      shadowEnd:
+                        description: Seconds from the shadow's first pair to the promotion.
+                        type: integer
+                        minimum: 0
+                      defaultPercent:
+                        description: The share of requests to mirror, unless the spec sets one.
+                        type: integer
+                        maximum: 100
+                        minimum: 0
+                      mirrorPercent:
+                        description: Desired percentage of requests mirrored to the previous model.
+                        type: integer
+                        maximum: 100
+                        minimum: 0
+                      unreadySince:
+                        description: When the previous model became unavailable.
+                        type: string
+                        format: date-time
+                      problem:
+                        description: Why the comparison is interrupted.
+                        type: string
+                        maxLength: 4096
+                      labels:
+                        description: The labels that the comparison has counted.
+                        type: integer
+                        minimum: 0
               newInputs:
                 description: Unaccepted differences, such as `input/visits`, that limit the candidate
                   to mirroring.

@@ -178,6 +178,13 @@ def test_a_better_model_is_promoted_despite_faults(stack, deployment, better, us
     assert [one["outcome"] for one in status["history"]][-1] == "Promoted"
     assert "gate better proved" in client.rollout(MODEL).explain().summary
 
+    def is_scored() -> bool:
+        status = deployment.status()
+        mirrors = {one["name"]: one.get("observedMirror") for one in status["serving"]}
+        return bool(mirrors.get(stable) and status["followUp"]["scoring"]["labels"])
+
+    eventually(is_scored, within=420, every=2.0)
+
     rows = tumour_rows().head()
     result = client.predict(MODEL, rows)
     assert set(result.revision) == {status["stable"]["name"]}

@@ -56,7 +56,7 @@ def deploy_old(stack: Stack, steps: list[Object], gates: list[Object], **model: 
         "strategy": {"type": "BlueGreen", "steps": steps},
         "gates": gates,
         "compatibility": {"accept": ["input/*"]},  # the users send every column
-        "rollback": {"bake": "0s"},
+        "rollback": {"bake": "0s", "scoring": {"period": "0s"}},
         "monitor": {"review": {"random": "0.2"}},
     }
     stack.apply(HEAD | {"kind": "ModelDeployment", "metadata": {"name": MODEL}, "spec": spec})

@@ -66,6 +66,15 @@ def test_the_mirror_gets_every_request_and_no_user_sees_it(world):
     assert world.count(40) == {"loans-one": 40}
 
 
+def test_a_standby_gets_mirrored_requests_until_the_next_rollout(world):
+    world.settle(DesiredTraffic(stable=world.one, standby=world.two, standby_mirror=100))
+    asked = {world.ask().request_id for _ in range(10)}
+    eventually(lambda: asked <= {name for name, _ in world.seen_by(world.two)})
+    assert world.count(20) == {"loans-one": 20}
+    world.settle(world.both(weight=100))
+    assert world.count(20) == {"loans-two": 20}
+
+
 def test_the_mirror_gets_its_percentage(world):
     world.settle(world.both(mirror=30))
     before = len(world.seen_by(world.two))

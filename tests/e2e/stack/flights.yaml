@@ -42,4 +42,5 @@ spec:
   gates:
   - {name: better, metric: Accuracy, comparison: Paired, role: Objective, margin: "0"}
   - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.1", confirmBursts: false}
-  rollback: {bake: 0s}
+  # The second drift restores the first unit, so scoring would undo the retrained model.
+  rollback: {bake: 0s, scoring: {period: 0s}}

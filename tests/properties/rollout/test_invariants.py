@@ -30,6 +30,8 @@ INVARIANTS = {
     "the undo target changes only with stable": {"8 undo": 20, "8 undo target": 1000},
     "the status lists every hold": {"9 holds": 1000, "9 reason": 20},
     "stable serves while a finding waits": {"10 withheld": 20, "10 returned": 2, "10 flapping": 2},
+    "late harm is undone once, or explained": {"11 automatic undo": 20, "11 late harm": 5},
+    "the previous model scores requests only between rollouts": {"11 scoring": 200},
     "a record replays to an equal decision": {"9 replay": 100},
     "a rollback needs only the router": {"only the router": 10},
     "no weight rises during a rollback": {"rollback": 400},

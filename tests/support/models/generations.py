@@ -35,7 +35,7 @@ GATE = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "minSam
 POLICY = {
     "strategy": {"type": "Shadow", "steps": STEPS},
     "gates": [GATE | {"margin": "0.1"}],
-    "rollback": {"bake": "0s"},
+    "rollback": {"bake": "0s", "scoring": {"period": "0s"}},  # an undo must load the old libraries
 }
 
 

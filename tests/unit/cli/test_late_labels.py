@@ -37,8 +37,9 @@ def test_an_overturned_promotion_fails_until_it_is_accepted(tmp_path):
 
 @pytest.mark.slow
 def test_an_automatic_undo_is_reported_as_a_rollback_with_its_cause(tmp_path):
-    laptop = start_shadow(tmp_path, build_pairs(is_corrected=True)).until(Phase.HEALTHY, 5)
-    laptop.pass_time(2 * LATE)
+    unloaded = {"bake": "0s", "scoring": {"period": "0s"}}
+    laptop = start_shadow(tmp_path, build_pairs(is_corrected=True), rollback=unloaded)
+    laptop.until(Phase.HEALTHY, 5).pass_time(2 * LATE)
     laptop.until(Phase.PREPARING).restart()
     assert read_exit_codes(laptop.until(Phase.ROLLED_BACK).run(2)) == {ROLLED_BACK}
     with hold_lock(laptop.home):

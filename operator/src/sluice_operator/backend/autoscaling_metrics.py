@@ -30,6 +30,6 @@ def collect_autoscaling(
         settings.add_metric((*key, "targetInFlight"), scaling.target_in_flight)
         if scaling.target_latency:
             settings.add_metric((*key, "targetLatency"), scaling.target_latency.total_seconds())
-        if status.candidate and status.mirror:
-            shadows.add_metric((*key, status.candidate.name), 1)
+        for name in status.routing.routes.mirror:
+            shadows.add_metric((*key, name), 1)
     yield from (settings, shadows)

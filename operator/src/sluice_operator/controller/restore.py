@@ -35,6 +35,7 @@ from sluice_operator.rollout.status import (
     Preview,
     PreviewStage,
     Recovery,
+    Scoring,
     Status,
     Waiting,
     map_gate_states,
@@ -156,15 +157,14 @@ def load_checkpoint(status: Status, text: str) -> Status:
 
 
 def _add_follow_ups(status: Status, saved: tuple[FollowUp | None, ...]) -> Status:
-    """Add the follow-ups of earlier attempts. The checkpoint may be older than the status."""
-    earlier = next((one for one in saved if one and one.attempt < status.attempt), None)
-    if earlier is None:
-        return status
-    if status.phase is Phase.BAKING:
-        return replace(status, previous_follow_up=earlier)
-    if status.follow_up and status.follow_up.attempt == earlier.attempt:
-        return replace(status, follow_up=replace(status.follow_up, gates=earlier.gates))
-    return status
+    """Add the evidence of the follow-ups. The checkpoint may be older than the status."""
+    known, current = {one.attempt: one for one in saved if one}, status.follow_up
+    earlier = next((one for one in known.values() if one.attempt < status.attempt), None)
+    return replace(
+        status,
+        follow_up=current and current.with_gates_of(known.get(current.attempt)),
+        previous_follow_up=earlier if status.phase is Phase.BAKING else None,
+    )
 
 
 def parse_status(body: Object) -> Status:
@@ -319,6 +319,19 @@ def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
         harm_proven=plain.get("harmProven", False),
         undo_attempt=plain.get("undoAttempt", 0),
         obstacle=plain.get("obstacle", ""),
+        scoring=_parse_scoring(plain["scoring"]) if plain.get("scoring") else None,
+    )
+
+
+def _parse_scoring(plain: Mapping[str, Any]) -> Scoring:
+    return Scoring(
+        since=parse_time(plain["since"]),
+        until=parse_time(plain["until"]),
+        shadow_end=plain["shadowEnd"],
+        default_percent=plain["defaultPercent"],
+        mirror=plain["mirrorPercent"],
+        unready_since=parse_optional_time(plain.get("unreadySince")),
+        problem=plain.get("problem", ""),
     )
 
 

@@ -51,7 +51,7 @@ def persistent_part(status: Status) -> Status:
         message="",
         holds=(),
         gates={},
-        follow_up=status.follow_up and replace(status.follow_up, gates={}),
+        follow_up=status.follow_up and status.follow_up.with_gates_of(None),
         previous_follow_up=None,
         objective=None,
         step_since=None,

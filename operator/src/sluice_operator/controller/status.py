@@ -59,7 +59,7 @@ from sluice_operator.rollout.rejections import VERSION_REJECTED
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
-from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Scoring, Status
 from sluice_operator.rollout.users import USERS_COUNTED
 
 SIGNIFICANT_DIGITS = 6
@@ -482,6 +482,22 @@ def _follow_up(status: Status) -> Plain | None:
             "harmProven": one.harm_proven or None,
             "undoAttempt": one.undo_attempt or None,
             "obstacle": format_message(one.obstacle) or None,
+            "scoring": one.scoring and _scoring(one.scoring),
+        }
+    )
+
+
+def _scoring(scoring: Scoring) -> Plain:
+    return _without_none(
+        {
+            "since": format_micro_timestamp(scoring.since),
+            "until": format_micro_timestamp(scoring.until),
+            "shadowEnd": scoring.shadow_end,
+            "defaultPercent": scoring.default_percent,
+            "mirrorPercent": scoring.mirror,
+            "unreadySince": _optional(scoring.unready_since),
+            "problem": scoring.problem or None,
+            "labels": scoring.labels,
         }
     )
 

@@ -74,12 +74,15 @@ class PairLog:
         """Return the reader of a gate's pages, which adds the log's marks to `marks`."""
         assert question.tally
         weight = question.tally.weight and name_weight_tag(question.tally.weight)
+        # The ledger returns the candidate's weights, but only mirrored rows have one.
+        order = -1 if weight and question.mirrors_stable else 1
+        stable, candidate = (question.stable, question.candidate)[::order]
 
         def read_page(cursor: int, since: int) -> PairPage:
             query = PairLogQuery(
                 deployment=name,
-                stable=question.stable,
-                candidate=question.candidate,
+                stable=stable,
+                candidate=candidate,
                 cursor=cursor,
                 since=since,
                 columns=(weight,) if weight else question.by,
@@ -88,7 +91,13 @@ class PairLog:
             _check_retention(question.maturity, found.retention_seconds)
             marks.update(zip((cursor, found.cursor), found.marks, strict=True))
             if weight:
-                return replace(page, segments={}, weights=to_numbers(found.segments[weight]))
+                return replace(
+                    page,
+                    predictions=page.predictions[::order],
+                    confidences=page.confidences[::order],
+                    segments={},
+                    weights=to_numbers(found.segments[weight]),
+                )
             return page
 
         return read_page

@@ -54,7 +54,6 @@ from sluice_operator.rollout.rules.rollback import (
 from sluice_operator.rollout.rules.servers import reject_incomparable_server, reject_replaced_server
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
 from sluice_operator.rollout.rules.trade_offs import hold_on_trade_off
-from sluice_operator.rollout.servers import list_replaced
 from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
@@ -126,7 +125,7 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     if spec.is_external:
         result = replace(result, status=clear_peak_weights(result.status))
     after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
-    after = set_standby(spec, status, after, (*seen.barred, *list_replaced(after, seen)))
+    after = set_standby(spec, status, after, seen)
     return Decision(
         status=_set_epoch(status, remember_identities(after, seen.serving)),
         events=result.events,

@@ -17,11 +17,12 @@ from sluice_judge.update import problem_of, update
 from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
 from sluice_operator.rollout.queries import build_queries
+from sluice_operator.rollout.scoring import find_scored_harm, start_scoring
 from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
 from sluice_operator.rollout.undo_obstacles import needs_undo, note_undo_obstacle
 
 PERIOD = timedelta(days=90)
-"""How long labels count after a promotion, in addition to their maturity."""
+"""How long labels count after the last mirrored request, in addition to their maturity."""
 OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
 LATE_HARM = "LateHarm"
 """The code of the messages of an automatic undo."""
@@ -32,7 +33,7 @@ _CHANGES_WITH_TIME = frozenset(
 )
 
 
-def start_follow_up(status: Status, seen: Observation) -> FollowUp | None:
+def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
     """Return the follow-up for a candidate that is being promoted, if it had a shadow."""
     maturities = [
         state.test.maturity
@@ -41,8 +42,11 @@ def start_follow_up(status: Status, seen: Observation) -> FollowUp | None:
     ]
     if status.stable is None or not maturities or (status.going_back and seen.rules >= PROOF_RULES):
         return None
-    until = seen.now + PERIOD + timedelta(seconds=max(maturities))
-    return FollowUp(baseline=status.stable.name, attempt=status.attempt, until=until)
+    scoring = start_scoring(spec, status, seen)
+    until = (scoring.until if scoring else seen.now) + PERIOD + timedelta(seconds=max(maturities))
+    return FollowUp(
+        baseline=status.stable.name, attempt=status.attempt, until=until, scoring=scoring
+    )
 
 
 def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
@@ -74,8 +78,10 @@ def _drop_unused_backtest(state: GateState) -> GateState:
 
 
 def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
-    """Return the queries of a follow-up that continues beside or after another attempt."""
-    gates = status.follow_up.gates.values() if status.follow_up else ()
+    """Return the queries of the scoring, and of a shadow whose attempt is no longer the last."""
+    gates = (
+        one for part in (status.follow_up, status.scoring) if part for one in part.gates.values()
+    )
     return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
 
 
@@ -94,6 +100,8 @@ def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
 
     During the bake, harm rolls the promotion back instead.
     """
+    if scored := find_scored_harm(status):
+        return {scored[0]: Concern.HARM}, scored[1]
     if status.follow_up and not status.is_following:
         gates = status.follow_up.gates
         states: Mapping[str, GateState] = {name: one.state for name, one in gates.items()}
@@ -129,11 +137,14 @@ def _find_concern(gate: FollowedGate) -> Concern | None:
 
 
 def update_follow_up(
-    spec: Spec, status: Status, seen: Observation
+    spec: Spec, status: Status, seen: Observation, *, is_saved: bool = False
 ) -> tuple[Status, tuple[Event, ...]]:
-    """Add late labels, and report their finding together with what prevents an undo."""
+    """Add late labels, and report their finding together with what prevents an undo.
+
+    If the status `is_saved` anyway, windows without news move their cursors too.
+    """
     known = status.follow_up.obstacle if status.follow_up else ""
-    status, events = _judge_promotion(spec, status, seen)
+    status, events = _judge_promotion(spec, status, seen, is_saved=is_saved)
     status = note_undo_obstacle(spec, status, seen)
     if status.follow_up is None or status.follow_up.obstacle in {"", known}:
         return status, events
@@ -142,7 +153,7 @@ def update_follow_up(
 
 
 def _judge_promotion(
-    spec: Spec, status: Status, seen: Observation
+    spec: Spec, status: Status, seen: Observation, *, is_saved: bool
 ) -> tuple[Status, tuple[Event, ...]]:
     """Report when the gates no longer support the last promotion, or support it again."""
     if status.follow_up is None or status.stable is None:
@@ -153,7 +164,7 @@ def _judge_promotion(
         message = _format_unfollowed(status.stable)
         ended = Event(at=seen.now, reason=UNFOLLOWED, message=message, warning=True)
         return replace(status, follow_up=None), (ended,)
-    stable, before = status.stable, _add_windows(status.follow_up, seen)
+    stable, before = status.stable, _add_windows(status.follow_up, seen, is_saved=is_saved)
     status = replace(status, follow_up=before)
     concerns, found = find_contradictions(spec, status)
     is_harm = Concern.HARM in concerns.values()
@@ -205,7 +216,7 @@ def _has_gates(spec: Spec, status: Status) -> bool:
     return status.objective is None or any(map(can_tally, spec.gates))
 
 
-def _add_windows(follow_up: FollowUp, seen: Observation) -> FollowUp:
+def _add_windows(follow_up: FollowUp, seen: Observation, *, is_saved: bool) -> FollowUp:
     windows, gates = {one.gate: one for one in seen.windows}, dict(follow_up.gates)
     for name, gate in follow_up.gates.items():
         old, window = gate.state, windows.get(gate.query.gate)
@@ -216,7 +227,7 @@ def _add_windows(follow_up: FollowUp, seen: Observation) -> FollowUp:
         new = GateState(
             test=old.test, evidence=evidence, cursor=window.cursor, backtest=old.backtest
         )
-        if has_news(old, new, window):
+        if is_saved or has_news(old, new, window):
             gates[name] = replace(gate, state=new)
     return replace(follow_up, gates=gates)
 

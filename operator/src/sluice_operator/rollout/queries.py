@@ -91,6 +91,7 @@ def build_queries(
             tagged=tagged if status.judged_revision else (),
             tally=build_tally_query(gate, status),
             since=since,
+            until=status.scoring.shadow_end if status.scoring and status.is_following else None,
             copies=copies if gate.name == checking else None,
             is_mirrored=gate.name != checking or bool(status.mirror),
             checks_stable=choose_stable_check(spec, status, gate),

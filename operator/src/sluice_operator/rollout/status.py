@@ -233,6 +233,28 @@ class FollowedGate:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Scoring:
+    """The comparison with the previous model on requests after the promotion.
+
+    See `ScoringStatus` for the fields.
+    """
+
+    since: datetime
+    until: datetime
+    shadow_end: int
+    default_percent: int
+    mirror: int = 0
+    unready_since: datetime | None = None
+    problem: str = ""
+    gates: Mapping[str, FollowedGate] = field(default_factory=dict)
+
+    @property
+    def labels(self) -> int:
+        """The labels that the comparison has counted."""
+        return max((one.state.evidence.samples for one in self.gates.values()), default=0)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FollowUp:
     """The time after a promotion in which labels for its shadow still count."""
 
@@ -251,6 +273,13 @@ class FollowUp:
     """Why proven harm is not undone."""
     gates: Mapping[str, FollowedGate] = field(default_factory=dict)
     """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
+    scoring: Annotated[Scoring | None, Field(exclude_if=operator.not_)] = None
+
+    def with_gates_of(self, other: "FollowUp | None") -> "FollowUp":
+        """Return the follow-up with the evidence of another one, or without any."""
+        scored = other.scoring.gates if other and other.scoring else {}
+        scoring = self.scoring and replace(self.scoring, gates=scored)
+        return replace(self, gates=other.gates if other else {}, scoring=scoring)
 
     @property
     def finding(self) -> str:
@@ -294,7 +323,7 @@ class Status:
     previous: Revision | None = None
     """The stable revision before the last promotion, kept loaded until the bake ends."""
     standby: Annotated[Revision | None, Field(exclude_if=lambda one: one is None)] = None
-    """A former stable, loaded for `spec.fallback`. Omitted when None, to preserve digests."""
+    """A former stable, loaded for `spec.fallback` or for scoring. See `rollout.standby`."""
     undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
     earlier_undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
     """See `rollout.undo_target` for both."""
@@ -380,6 +409,7 @@ class Status:
             candidate=self.candidate,
             previous=self.previous,
             standby=self.standby,
+            standby_mirror=self.scoring.mirror if self.scoring else 0,
             weight=ALL_TRAFFIC if self.has_failed_over else self.live_weight,
             mirror=self.mirror,
             epoch=self.epoch,
@@ -465,6 +495,11 @@ class Status:
         return self.follow_up is not None and self.follow_up.attempt == self.attempt
 
     @property
+    def scoring(self) -> Scoring | None:
+        """The comparison of stable with the model that it replaced."""
+        return self.follow_up.scoring if self.follow_up else None
+
+    @property
     def is_undoing_harm(self) -> bool:
         """Whether this attempt restores the previous model because of proven harm."""
         is_own = self.follow_up is not None and self.follow_up.undo_attempt == self.attempt
@@ -540,11 +575,13 @@ def map_texts(status: Status, convert: Callable[[str, str], str]) -> Status:
 def map_gate_states(status: Status, convert: Callable[[GateState], GateState]) -> Status:
     """Return the status with the state of every gate converted, including followed gates."""
 
+    def convert_all(gates: Mapping[str, FollowedGate]) -> dict[str, FollowedGate]:
+        return {key: replace(one, state=convert(one.state)) for key, one in gates.items()}
+
     def convert_followed(follow_up: FollowUp) -> FollowUp:
-        gates = {
-            key: replace(one, state=convert(one.state)) for key, one in follow_up.gates.items()
-        }
-        return replace(follow_up, gates=gates)
+        scoring = follow_up.scoring
+        scoring = scoring and replace(scoring, gates=convert_all(scoring.gates))
+        return replace(follow_up, gates=convert_all(follow_up.gates), scoring=scoring)
 
     return replace(
         status,

@@ -32,6 +32,7 @@ from sluice_operator.rollout.sample_ratio import (
     count_expected,
     find_steady_since,
 )
+from sluice_operator.rollout.scoring import update_scoring
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
 from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import is_outage_shared
@@ -57,11 +58,14 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     """Add the new counts to the gates, and start or stop the failure timers."""
     before = status = clamp_times(status, seen.now)
     status = assign_columns(spec, status, seen.comparison, seen.now)
+    status, unscored = update_scoring(spec, status, seen), status
+    is_saved = status is not unscored  # or the shadow's gates would skip ever more later pairs
     for window in seen.windows:
         added = _add_window(spec, status, window, seen)
         old, new = status.gates.get(window.gate), added.gates.get(window.gate)
         is_idle = status.is_following and not status.judged_revision
-        status = status if is_idle and not has_news(old, new, window) else added
+        is_skipped = is_idle and not ((is_saved and window.tally) or has_news(old, new, window))
+        status = status if is_skipped else added
     status = drop_recent_losses(status)
     status = replace(
         apply_user_traffic(before, note_shared_failures(spec, before, status, seen), seen),
@@ -74,7 +78,8 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
     status = release_default_columns(spec, _track_missing_metrics(spec, status, seen), seen.now)
-    status, events = update_follow_up(spec, update_backtest(spec, status, seen), seen)
+    status = update_backtest(spec, status, seen)
+    status, events = update_follow_up(spec, status, seen, is_saved=is_saved)
     if seen.backtest and (found := summarize_backtest(spec, status)):
         events = (*events, Event(at=seen.now, reason="Backtested", message=found.message))
     return RuleResult(

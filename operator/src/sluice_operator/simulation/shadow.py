@@ -39,6 +39,8 @@ class ShadowRollout:
         """The latest candidate's backtest."""
         self.barred: tuple[str, ...] = ()
         """See `Observation.barred`."""
+        self.has_later_pairs = False
+        """Whether the pairs continue after a promotion, until the next candidate starts."""
         self.world = World()
         self.logs: dict[str, tuple[SimulatedPairLog, datetime]] = {}
         """The pairs of each candidate, and when it started."""
@@ -71,7 +73,8 @@ class ShadowRollout:
 
     def advance(self, seconds: int) -> None:
         """Let time pass, and then reconcile until nothing changes."""
-        if self._log and seconds and not self.status.mirror:
+        is_scoring = self.has_later_pairs and self.status.is_following
+        if self._log and seconds and not (self.status.mirror or is_scoring):
             self._log.stop(self.seconds)
         self.seconds += seconds
         self.world.now += timedelta(seconds=seconds)

@@ -66,11 +66,13 @@ class DesiredTraffic:
     previous: Revision | None = None
     """The stable revision before the last promotion, kept loaded without traffic."""
     standby: Revision | None = None
-    """A former stable revision, kept loaded to serve the requests that stable fails."""
+    """A former stable revision, kept loaded as a fallback, or to be compared with stable."""
     weight: int = 0
     """Percentage of requests that the candidate serves. Stable serves the rest."""
     mirror: int = 0
     """Percentage of requests mirrored to the candidate."""
+    standby_mirror: int = field(default=0, repr=False)
+    """Percentage of requests mirrored to the standby. It applies only without a candidate."""
     epoch: int = 0
     """Increases whenever the desired traffic changes, so that stale writes are rejected."""
     preparing_since: datetime | None = field(default=None, compare=False)
@@ -94,7 +96,9 @@ class DesiredTraffic:
         if self.stable is None:
             return Routes()
         if self.candidate is None:
-            return Routes(weights={self.stable.name: 100})
+            percent = self.standby_mirror
+            mirror = {self.standby.name: percent} if self.standby and percent else {}
+            return Routes(weights={self.stable.name: 100}, mirror=mirror)
         shares = {self.stable.name: 100 - self.weight, self.candidate.name: self.weight}
         mirror = {self.candidate.name: self.mirror} if self.mirror else {}
         return Routes(weights={name: w for name, w in shares.items() if w}, mirror=mirror)
@@ -301,6 +305,14 @@ class GateQuery:
     """Set if the gate is judged on the sums of the ledger's pair log."""
     since: int | None = field(default=None, repr=False)
     """`Tally.since` of the attempt, so that an added or edited gate counts the earlier pairs."""
+    until: Annotated[int | None, Field(exclude_if=lambda one: one is None)] = field(
+        default=None, repr=False
+    )
+    """The promotion, on the tally's clock. Later pairs do not belong to the shadow."""
+    mirrors_stable: Annotated[bool, Field(exclude_if=operator.not_)] = field(
+        default=False, repr=False
+    )
+    """Whether `candidate` is promoted, and `stable` predicts on mirrored requests."""
     only_class: str | None = field(default=None, repr=False)
     """Accuracy on split traffic: count only the labels of this class."""
     positive: str | None = field(default=None, repr=False)

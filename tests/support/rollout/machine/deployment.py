@@ -24,6 +24,7 @@ from sluice_operator.simulation.world import START, World
 from support.rollout.backtests import build_rows
 from support.rollout.machine.attempt import View
 from support.rollout.machine.evidence import CLASSIFIERS, METRICS, BatchEvidence, build_batch
+from support.rollout.machine.follow_ups import FollowUps
 from support.rollout.machine.manifests import (
     EDITS,
     LOGS,
@@ -67,6 +68,7 @@ class Deployment:
     def __init__(self, report: Report, kind: str, plan: str, gates: str = "own") -> None:
         """Apply a first model."""
         self._report, self._kind, self._oracle = report, kind, Oracle(report)
+        self._follow_ups = FollowUps(report)
         self._world, self._evidence = World(), BatchEvidence(skips_empty=True)
         self._memory = Memory(status=Status(deployment=NAME))
         self._clients = replace(
@@ -107,6 +109,7 @@ class Deployment:
         if not self._is_deleted:
             check_traffic(self._report, done, was, self._world)
             check_status(self._report, done)
+            self._follow_ups.check(done)
         if self._passes % _REPLAY_INTERVAL == 0:
             check_replay(self._report, done)
 
@@ -218,7 +221,8 @@ class Deployment:
 
     def send_pairs(self, rows: str, change: str = "labelled") -> None:
         if self._world.routes.mirror:
-            self._evidence.add_pairs(self._rollout, change, rows)
+            key = self._rollout if self.status.judged_revision else self.status.stable.name
+            self._evidence.add_pairs(key, change, rows)
 
     def relabel(self, labels: str) -> None:
         self._evidence.add_pairs(self._rollout, "relabelled", labels)

@@ -35,7 +35,7 @@ _RATES = frozenset({Metric.ERROR_RATE, Metric.REJECTION_RATE})
 
 @dataclass
 class BatchEvidence:
-    """The requests and pairs of each attempt, by its rollout ID."""
+    """The requests and pairs of each attempt, by its rollout ID. Later pairs are by revision."""
 
     requests: dict[str, tuple[int, int]] = field(default_factory=dict)
     pairs: dict[str, Log] = field(default_factory=dict)
@@ -65,7 +65,8 @@ class BatchEvidence:
             return Window(gate=query.gate)
         if query.tally:
             fields = query.gate, query.metric, query.cursor, query.tally, query.since
-            return _read_pairs(self.pairs.get(query.rollout, ()), *fields)
+            key = query.candidate if query.mirrors_stable else query.rollout
+            return _read_pairs(self.pairs.get(key, ()), *fields)
         if query.metric not in _RATES:
             return query.no_data("the metric has no counts")
         total, bad = self.requests.get(query.rollout, (0, 0))

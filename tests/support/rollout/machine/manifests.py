@@ -230,6 +230,8 @@ OTHER_EDITS: dict[str, Edit] = {
     "shorten history": _toggle("revisionHistoryLimit", 1),
     "keep standby": _toggle("fallback", {"previous": True}),
     "change bake": lambda old, number: old | {"rollback": {"bake": ("0s", "30s")[number % 2]}},
+    "report late harm": _toggle("rollback", {"bake": "0s", "onLateHarm": "Report"}),
+    "stop scoring": _toggle("rollback", {"bake": "30s", "scoring": {"period": "0s"}}),
     "limit weight": lambda old, at: _with_strategy(old, maxWeightBeforeObjectives=(5, 100)[at % 2]),
     "immediate": lambda old, _: _with_strategy(old, type="Immediate", steps=[]) | {"gates": [SLO]},
     "blue-green": lambda old, _: _with_strategy(old, type="BlueGreen", steps=[]),

@@ -10,6 +10,7 @@
 8. The undo target changes only when another model becomes stable.
 9. The status lists every hold, and every record replays.
 10. A candidate with an open finding serves no clients, and its traffic does not flap.
+11. Late harm is undone once, or the status has the reason. See `follow_ups`.
 """
 
 from dataclasses import replace
@@ -74,6 +75,7 @@ class Oracle:
     def _start_attempt(self, after: Status) -> None:
         self._returns = 0
         self.attempt = Attempt(after.attempt, is_return=after.candidate in self._promoted)
+        self.attempt.is_undo = after.is_undoing_harm
         if after.candidate and after.candidate.name in self._paused:
             self._paused.remove(after.candidate.name)
             self.attempt.is_paused = after.on_trial and not after.going_back

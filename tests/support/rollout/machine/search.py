@@ -52,6 +52,7 @@ SEQUELS: list[list[Move]] = [
 _START, _PROCEED, _WAIT = ("start",), ("proceed",), ("wait",)
 _LAPSE = [("relabel", "tied"), _WAIT, ("relabel", "true"), _WAIT]
 """Corrected labels cause a finding, and a second correction removes it."""
+_PROMOTED = (_START, ("finish",), ("wait", 31), _WAIT)
 SITUATIONS: list[tuple[str, list[Move]]] = [
     *((plan, [_START]) for plan in PLANS),
     *((plan, [_START, _PROCEED]) for plan in PLANS),
@@ -71,6 +72,13 @@ SITUATIONS: list[tuple[str, list[Move]]] = [
     ("canary", [_START, ("fail", "both"), _WAIT]),
     ("canary", [_START, ("ask", "Pause"), ("release",), _WAIT, ("reapply", 1)]),
     ("canary", [_START, ("finish",)]),
+    ("guardrail", [*_PROMOTED, ("send_pairs", "worse")]),
+    ("guardrail", [*_PROMOTED, ("send_pairs", "worse"), ("release",), _WAIT]),
+    (
+        "guardrail",
+        [*_PROMOTED, ("edit", "report late harm"), _WAIT, ("send_pairs", "worse"), _WAIT],
+    ),
+    ("guardrail", [*_PROMOTED, ("relabel", "stable"), _WAIT]),
     ("canary", [_START, ("finish",), ("wait", 31), ("ask", "Undo")]),
     ("timeouts", [_START, ("finish",), ("wait", 31), ("ask", "Undo"), _WAIT]),
 ]

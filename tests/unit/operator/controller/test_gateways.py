@@ -109,6 +109,15 @@ def test_a_new_weight_reaches_the_gateway_and_other_settings_stay_loaded():
     assert conditions == {"churn": (LOADED,)}
 
 
+@pytest.mark.parametrize("percent", [0, 10])
+def test_seldon_servers_can_recognize_the_copies_for_the_previous_model(percent):
+    late = {"baseline": "churn-0a", "scoring": {"mirrorPercent": percent}}
+    body = build_object("churn") | {"status": {"stable": {"name": "churn-0b"}, "followUp": late}}
+    reader = HostReader(MemoryApiServer(), ObjectCache(), "shop", require_access=False)
+    routes = build_routes(reader.read({"churn": body}, (), 0), require_access=False)
+    assert ("churn-0a=0" in str(routes)) == bool(percent)
+
+
 def test_a_preview_is_open_or_closed_only_when_all_pods_agree():
     written, pods = [], [0, 0]
     delivery = SimpleNamespace(

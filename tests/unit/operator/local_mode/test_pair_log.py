@@ -10,12 +10,14 @@ import pytest
 from sluice.services.history.explain import format_outcome
 from sluice.services.history.source import _attempt_from_home
 from sluice.services.review.queue import ReviewQueue
-from sluice.services.rollouts.view import build_view
+from sluice.services.rollouts.view import build_view, list_notes
+from sluice_base.tags import name_weight_tag
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
 from sluice_core.tally import Tally, TallyQuery
 from sluice_core.types import ActionVerb, GateQuery, ModelComparison
 from sluice_judge.pairs import table
+from sluice_ledger.segments import build_segment_key
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
@@ -247,3 +249,43 @@ def test_unlabelled_pairs_of_an_earlier_attempt_do_not_waive_the_days(laptop, le
     evidence = laptop.run(5).status.gates["quality"].evidence
     assert (laptop.status.phase, evidence.samples) == (Phase.SHADOWING, ROWS)
     assert evidence.verdict == "Inconclusive"
+
+
+@pytest.mark.slow
+def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, world):
+    def find_note():
+        view = build_view(laptop.home.rollouts.find(NAME))
+        return dict(list_notes(view))["scoring"]["message"]
+
+    start(laptop, ACCURACY | {"minSamples": 100})
+    predict(ledger, pairs := binary())
+    label(ledger, pairs.labels)
+    laptop.until(Phase.HEALTHY).run(3)
+    world.clock.turn(60)
+    predict(ledger, pairs, rows := range(ROWS, 2 * ROWS), mirrored=False)
+    label(ledger, pairs.labels, rows)
+    laptop.pass_time(timedelta(minutes=10))
+    laptop.run(6).restart()
+    assert laptop.run(6).status.gates["quality"].evidence.samples == ROWS
+    assert laptop.status.scoring.labels == ROWS
+    assert f"{ROWS:,} labels so far" in find_note()
+    flipped = np.where(pairs.labels == "1", "0", "1")
+    worse = replace(pairs, predictions=np.stack((pairs.predictions[0], flipped)))
+    predict(ledger, worse, rows := range(2 * ROWS, 3 * ROWS), mirrored=False)
+    label(ledger, pairs.labels, rows)
+    assert laptop.run(6).until(Phase.ROLLED_BACK).status.stable.name == STABLE
+    assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
+
+
+def test_weights_are_read_from_the_previous_model_after_a_promotion(ledger):
+    weight = {build_segment_key(STABLE, name_weight_tag("amount")): "3"}
+    for row, truly in enumerate("0101"):
+        wrong = answered(f"r{row}", CANDIDATE, "1", deployment=NAME)
+        right = answered(f"r{row}", STABLE, truly, deployment=NAME, mirrored=True, segments=weight)
+        ledger.append_predictions([wrong, right])
+    label(ledger, np.array(list("0101")), range(4))
+    tally = TallyQuery(positive="1", weight="amount", weighted_metric="Accuracy")
+    query = replace(QUERY, metric="WeightedLoss", tally=tally, mirrors_stable=True)
+    (window,) = LedgerEvidence(lambda: ledger).windows(NAME, (query,))
+    _, stable, candidate, *_ = table.sum_cohorts(window.tally.cohorts)[table.LOSSES]
+    assert (window.tally.weighted, stable, candidate > 0) == ((4, 0), 0, True)

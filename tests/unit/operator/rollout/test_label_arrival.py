@@ -28,6 +28,7 @@ from support.rollout.specs import spec
 ALL = True
 CHARGEBACKS = {"labels": {"maturity": "1440h", "default": "0"}}
 REPORT = {"onLateHarm": "Report"}
+UNSCORED = {"scoring": {"period": "0s"}}
 CANARY = ({"setWeight": 10}, {"pause": {"duration": "240h"}})
 
 
@@ -243,7 +244,7 @@ def test_corrections_that_prove_harm_undo_a_promotion_during_the_bake():
 
 @pytest.mark.parametrize(("verb", "stays"), [(ActionVerb.UNDO, False), (ActionVerb.ACCEPT, True)])
 def test_a_finished_promotion_is_reported_as_overturned_until_a_user_acts(verb, stays):
-    rollout = Rollout(correct_later(binary(flags=2), 60 * DAY), ACCURACY, CLASSIFY, **REPORT)
+    rollout = Rollout(correct_later(binary(flags=2), 60 * DAY), ACCURACY, CLASSIFY, **UNSCORED)
     promoted = rollout.status
     assert rollout.wait(DAY).status == promoted
     assert "sluice rollout undo model" in rollout.wait(60 * DAY).status.follow_up.overturned
@@ -307,9 +308,10 @@ def test_a_follow_up_that_loses_its_evidence_ends_with_a_warning():
     assert rollout.status.follow_up is None
 
 
-def test_the_follow_up_ends_after_90_days():
-    rollout = Rollout(binary(), ACCURACY, CLASSIFY)
-    assert rollout.wait(89 * DAY).passes[-1].queries
+@pytest.mark.parametrize(("policy", "scored"), [(UNSCORED, 0), ({}, 365 * DAY)])
+def test_the_follow_up_ends_90_days_after_the_scoring(policy, scored):
+    rollout = Rollout(binary(), ACCURACY, CLASSIFY, **policy)
+    assert rollout.wait(scored + 89 * DAY).passes[-1].queries
     assert not rollout.wait(2 * DAY).wait(1).passes[-1].queries
 
 

@@ -105,3 +105,10 @@ def test_unknown_models_are_removed_from_the_routes():
     assert safe_routes(
         DesiredTraffic(stable=ONE), seen(requested_routes=requested_routes), ENTRY
     ) == only(ONE.name)
+
+
+@pytest.mark.parametrize(("ready", "mirror"), [((ONE, TWO), {TWO.name: 10}), ((ONE,), {})])
+def test_a_standby_gets_mirrored_requests_once_it_is_ready(ready, mirror):
+    routing = DesiredTraffic(stable=ONE, standby=TWO, standby_mirror=10)
+    found = safe_routes(routing, seen(*(one.name for one in ready)), ENTRY)
+    assert found == Routes(weights={ONE.name: 100}, mirror=mirror)

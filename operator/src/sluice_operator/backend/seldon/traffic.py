@@ -5,7 +5,7 @@ deployment's traffic to its default if one listed candidate could not serve.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
@@ -61,7 +61,10 @@ def safe_routes(routing: DesiredTraffic, seen: ObservedObjects, fallback: Fallba
     listed = seen.requested_routes or Routes()
     if routing.stable is None:
         return listed if seen.requested_routes else _all_to(fallback)
-    stable, weight, mirror = routing.stable.name, routing.weight, routing.mirror
+    stable = routing.stable.name
+    if routing.candidate is None and routing.routes.mirror:
+        routing = replace(routing, candidate=routing.standby, mirror=routing.standby_mirror)
+    weight, mirror = routing.weight, routing.mirror
     candidate = routing.candidate.name if routing.candidate else ""
     if _increases_traffic(routing, listed) and candidate not in seen.ready:
         weight = min(weight, listed.weights.get(candidate, 0))

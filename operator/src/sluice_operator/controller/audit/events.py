@@ -118,7 +118,7 @@ def build_traffic_event(
         ("stable" if status.stable else "first", routing.stable, ALL_TRAFFIC - routing.weight, 0),
         ("candidate", routing.candidate, routing.weight, routing.mirror),
         ("previous", routing.previous, 0, 0),
-        ("standby", routing.standby, 0, 0),
+        ("standby", routing.standby, 0, routing.standby_mirror),
     )
     loaded = [(role, one.name, weight, mirror) for role, one, weight, mirror in shares if one]
     revisions = [

@@ -108,6 +108,7 @@ class HostReader:
             or select_fields(body)
             or resembles_revision(name)
             or find_split(body)
+            or _find_scored(body)
             or maps[name]
             or not self.has_seldon
         }
@@ -121,12 +122,13 @@ class HostReader:
         revisions = read_revisions(body.get("status") or {})
         entry = self._store.get(SELDON_MODEL, self._namespace, name)
         owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
-        split = find_split(body)
+        split, scored = find_split(body), _find_scored(body)
         preview = read_preview(body.get("status") or {}) if split else None
         is_direct = bool(upstreams and upstreams.weights) or not (self.has_seldon or entry)
         secret = self._secrets.get(_find_secret(body))
         paths = read_paths(body.get("status") or {}, upstreams.routes) if upstreams else None
-        basis = fields, revisions, split, preview, owner, secret, upstreams, is_direct, paths
+        traffic = split, scored, preview
+        basis = fields, revisions, traffic, owner, secret, upstreams, is_direct, paths
         if (known := self._built.get(name)) and known[0] == basis:
             return known
         policy = resolve_policy(body, None, self._read_tokens)
@@ -141,6 +143,7 @@ class HostReader:
             error=error,
             has_entry=owner == name,
             split=split,
+            scored=scored,
             preview=preview,
             upstreams=upstreams,
             is_direct=is_direct,
@@ -203,6 +206,12 @@ def find_split(body: Object) -> UserSplit | None:
     if not passes_gateway(body):
         return None
     return read_split(name_of(body), body.get("status") or {}, body["metadata"].get("uid", ""))
+
+
+def _find_scored(body: Object) -> str:
+    late = (body.get("status") or {}).get("followUp") or {}
+    is_mirrored = passes_gateway(body) and (late.get("scoring") or {}).get("mirrorPercent")
+    return str(late["baseline"]) if is_mirrored else ""
 
 
 def _find_secret(body: Object) -> str:

@@ -21,6 +21,7 @@ from sluice_operator.rollout.rules.result import (
     stay,
     with_event,
 )
+from sluice_operator.rollout.scoring import follow_spec
 from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.skew import assess_skew
 from sluice_operator.rollout.status import Status
@@ -70,11 +71,12 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         weight=0,
         mirror=0,
         going_back=False,
-        follow_up=start_follow_up(status, seen),
+        follow_up=start_follow_up(spec, status, seen),
         previous_follow_up=status.follow_up if baking else None,
         rejected=tuple(name for name in status.rejected if name != candidate.name),
         history=add_to_history(status, seen.now, Outcome.PROMOTED, cause, spec),
     )
+    over = follow_spec(spec, over)
     if status.is_undoing_harm:
         return with_event(over, seen.now, "Promoted", cause, warning=True)
     checks = _format_checks(spec, status, seen)

@@ -134,6 +134,7 @@ def is_routing_stalled(spec: Spec, status: Status, serving: ServingStatus, now: 
     if status.drift_since is None:
         return False
     asked = {one.name for one in (status.stable, status.candidate) if one is not None}
+    asked |= status.routing.routes.mirror.keys()
     starting = asked & serving.ready & serving.waiting.keys()
     limit = max(DRIFT_LIMIT, spec.progress_deadline) if starting else DRIFT_LIMIT
     return now - status.drift_since > limit

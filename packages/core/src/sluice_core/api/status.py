@@ -386,6 +386,27 @@ class LossStatus(StatusModel):
     """The estimated loss since the best or last accepted model, in the unit of a gate's margin."""
 
 
+class ScoringStatus(StatusModel):
+    """The comparison with the previous model on requests after the promotion."""
+
+    since: Instant | None = None
+    """The time of the promotion."""
+    until: Instant | None = None
+    """When mirroring ends. Labels for its rows count until the follow-up ends."""
+    shadow_end: Count = 0
+    """Seconds from the shadow's first pair to the promotion."""
+    default_percent: Percent = 0
+    """The share of requests to mirror, unless the spec sets one."""
+    mirror_percent: Percent = 0
+    """Desired percentage of requests mirrored to the previous model."""
+    unready_since: Instant | None = None
+    """When the previous model became unavailable."""
+    problem: Text = ""
+    """Why the comparison is interrupted."""
+    labels: Count = 0
+    """The labels that the comparison has counted."""
+
+
 class FollowUpStatus(StatusModel):
     """Labels that arrive after a promotion, which continue to count for its Paired gates."""
 
@@ -403,6 +424,7 @@ class FollowUpStatus(StatusModel):
     """The attempt that the operator started to restore the baseline. It starts only one."""
     obstacle: Text = ""
     """Why the model still serves despite proven harm."""
+    scoring: ScoringStatus | None = None
 
     @property
     def finding(self) -> str:
@@ -790,7 +812,7 @@ class ModelDeploymentStatus(StatusModel):
     previous: RevisionStatus | None = None
     """The stable revision before the last promotion, kept loaded until the bake ends."""
     standby: RevisionStatus | None = None
-    """A former stable revision, kept loaded for `spec.fallback`."""
+    """A former stable revision, kept loaded for `spec.fallback` or `rollback.scoring`."""
     undo_target: RevisionStatus | None = None
     """The revision to which Undo returns after the bake."""
     earlier_undo_target: RevisionStatus | None = None

@@ -75,6 +75,7 @@ __all__ = [
     "PauseStep",
     "PreviewStep",
     "Rollback",
+    "Scoring",
     "Spec",
     "Step",
     "Strategy",
@@ -421,6 +422,19 @@ class OnLateHarm(StrEnum):
     """Keep the model, and open an incident."""
 
 
+class Scoring(ApiModel):
+    """How the previous model keeps predicting on mirrored requests after a promotion."""
+
+    period: Duration | None = None
+    """For how long. `0s` unloads the previous model after the bake. The default is 365 days, or
+    `0s` for a model behind a URL. A longer period applies from the next promotion.
+    """
+    percent: Annotated[int, Field(ge=1, le=100)] | None = None
+    """The share of requests to mirror. The default is that of the shadow, and falls to 10 above
+    10,000 mirrored rows a day, and to 1 above 200,000.
+    """
+
+
 class Rollback(ApiModel):
     """Settings for rollback after a promotion."""
 
@@ -430,6 +444,8 @@ class Rollback(ApiModel):
     """
     on_late_harm: OnLateHarm | None = Field(default=None, repr=False)
     """What happens when labels prove harm after the bake. The default is `Undo`."""
+    scoring: Scoring | None = Field(default=None, repr=False)
+    """Continues to compare a model with the previous one, if its rollout had a shadow."""
 
 
 class Spec(ApiModel):

@@ -78,15 +78,15 @@ def read_window(
     """
     assert query.tally
     cursor = _parse_cursor(query, last)
-    pages = list(islice(_read_pages(read, cursor.position, cursor.since), MAX_PAGES))
+    pages = _read_next(read, cursor, query.until)
     if cursor.mark and find_mark(cursor.position) not in {"", cursor.mark}:
         # The ledger was restored, and new records have taken it past the position again.
         cursor = _Cursor(cursor.since, cursor.since, cursor.settings)
-        pages = list(islice(_read_pages(read, cursor.since, cursor.since), MAX_PAGES))
+        pages = _read_next(read, cursor, query.until)
     pairs = min(cursor.pairs + _count_pairs(pages), get_reference_limit(query.tally))
     if pairs >= max(2 * cursor.reference.pairs, 1):
         cursor = _start_again(read, query, cursor)
-        pages = list(islice(_read_pages(read, cursor.since, cursor.since), MAX_PAGES))
+        pages = _read_next(read, cursor, query.until)
     tally = Tally(
         since=cursor.since,
         now=pages[-1].now - cursor.first if pairs else 0,
@@ -179,6 +179,14 @@ def _parse_cursor(query: GateQuery, last: int) -> _Cursor:
     lacks_plain = query.objective and is_limited and not cursor.has_plain
     is_valid = cursor.settings == settings and not lacks_plain
     return cursor if is_valid else _Cursor(cursor.since, cursor.since, settings)
+
+
+def _read_next(read: ReadPage, cursor: _Cursor, until: int | None) -> list[PairPage]:
+    """Return the pages of one window, without the pairs that were predicted after a time."""
+    pages = islice(_read_pages(read, cursor.position, cursor.since), MAX_PAGES)
+    if until is None or not cursor.reference.pairs:
+        return list(pages)
+    return [one.select(one.times <= cursor.first + until) for one in pages]
 
 
 def _read_pages(read: ReadPage, position: int, since: int) -> Iterator[PairPage]:

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields, replace
 from functools import cached_property, lru_cache
 from math import ceil
 from typing import Any, NamedTuple
@@ -55,6 +55,15 @@ class PairPage:
     weights, where NaN is missing."""
     ranks: FloatArray | None = None
     """For a table: the share of all rows that each score outranks, so that its AUC is exact."""
+
+    def select(self, rows: BoolArray) -> "PairPage":
+        """Return the page with only these entries."""
+        values = ((one.name, getattr(self, one.name)) for one in fields(self))
+        arrays: dict[str, Any] = {
+            name: one[..., rows] for name, one in values if isinstance(one, np.ndarray)
+        }
+        segments = {name: one[rows] for name, one in self.segments.items()}
+        return replace(self, **arrays, segments=segments)
 
 
 class Reference(NamedTuple):

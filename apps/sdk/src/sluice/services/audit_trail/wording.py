@@ -182,7 +182,7 @@ def _is_standing_rejection(decision: RecordedDecision, model: AuditedModel) -> b
 
 def format_share(role: str, weight: int, mirror: int) -> str:
     """Describe the traffic of a revision."""
-    if role in {"stable", "candidate"}:
+    if role in {"stable", "candidate"} or mirror:
         return f"{role} {weight}%" + (f", mirror {mirror}%" if mirror else "")
     return {"first": "starting", "": "not loaded"}.get(role, role)
 

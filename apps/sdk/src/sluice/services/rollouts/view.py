@@ -10,6 +10,7 @@ from sluice_core.api.metric import Metric
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import EXTERNAL_PREFIX, format_model
 from sluice_core.phase import TRIAL_PHASES, show_log_outcome
+from sluice_core.text import format_count
 from sluice_judge.pair_evidence import Concern
 from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.model_names import add_model_names
@@ -316,6 +317,20 @@ def list_awaited_gates(view: RolloutView) -> list[str]:
     return [name for one in steps for name in one.get("subjects", ())]
 
 
+def _describe_scoring(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
+    late = view.get("followUp", {})
+    scoring = late.get("scoring", {})
+    if not ((problem := scoring.get("problem")) or scoring.get("mirrorPercent")):
+        return []
+    labels = format_count(scoring["labels"], "label")
+    text = (
+        f"stable is compared with {late['baseline']} until {scoring['until'][:10]}; {labels} so far"
+    )
+    text = name_models(view, f"interrupted, because {problem}" if problem else text)
+    note = {"type": "Scoring", "reason": "Scoring", "status": not problem, "message": text}
+    return [("scoring", note)]
+
+
 def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     """Return the conditions that add to the status message, each with a label.
 
@@ -330,6 +345,7 @@ def list_notes(view: RolloutView) -> list[tuple[str, dict[str, Any]]]:
     if (past := view.get("backtest")) and past["message"] not in view["message"]:
         note = {"type": "Backtest", "reason": past["verdict"], "message": past["message"]}
         notes.append(("backtest", note | {"status": past["verdict"] == "Safe"}))
+    notes += _describe_scoring(view)
     notes += (
         (_TROUBLES[one["type"]], one)
         for one in view["conditions"]
