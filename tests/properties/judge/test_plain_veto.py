@@ -96,3 +96,17 @@ def test_a_shadow_is_not_safe_by_approximate_ranks(tmp_path, noise, verdict):
         assert live.judge(labels, *outputs) == (verdict, None)
         exact = np.subtract(*(metrics.roc_auc_score(labels, one) for one in scores))
         assert live.state.evidence.paired.tally.ranking_loss == pytest.approx(exact, abs=1e-6)
+
+
+@pytest.mark.parametrize(("share", "verdict"), [(1.0, "Safe"), (0.01, "Inconclusive")])
+def test_weighted_amounts_need_more_rows_if_few_predictions_differ(share, verdict):
+    rng, rows = np.random.default_rng(0), 800
+    labels, stable = rng.normal(50, 10, rows) + rng.normal(size=(2, rows))
+    table = PairTable(
+        labels=labels,
+        predictions=np.stack((stable, stable + 0.001 * (rng.random(rows) < share))),
+        confidences=np.full((2, rows), np.nan),
+        hashes=rng.integers(2**64, size=rows, dtype=np.uint64),
+        weights=rng.uniform(0.5, 2, rows),
+    )
+    assert compare_table(table, GOALS["weighted"][0], MARGIN).gates[0].verdict == verdict

@@ -28,6 +28,7 @@ from sluice_judge.pairs.units import Unit
 from sluice_judge.segment_e_values import THIN_SHARE, compute_limits
 
 _DIFFERENCE = Gain(1.0, -1.0, 0.0)
+_FEW_CHANGES = 0.05
 
 
 class UsableTally:
@@ -64,8 +65,7 @@ class UsableTally:
             matches_flags=tally.matches_flags,
             design_effect=design_effect,
             values_effect=values_effect,
-            skew=max(tally.cubes, 0.0)
-            / (float(_DIFFERENCE.sums(self.total[table.LOSSES])[1]) or inf),
+            skew=_estimate_skew(tally, self.total),
         )
 
     @classmethod
@@ -171,3 +171,11 @@ def _count_rows(used: FloatArray) -> float:
     missed = used[:, table.MARKED] - used[:, table.MARKED_FLAGGED]
     is_reported = (used[:, table.MARKED] > 0) & (unflagged == missed)
     return float(np.where(is_reported, used[:, table.PAIRS], used[:, table.LABELLED]).sum())
+
+
+def _estimate_skew(tally: Tally, total: FloatArray) -> float:
+    """Return `Sample.skew`. If few predictions differ, assume at least stable's typical loss."""
+    losses, changes = total[table.LOSSES], total[table.STRATA][table.LOWER :].sum()
+    skew = max(tally.cubes, 0.0) / (float(_DIFFERENCE.sums(losses)[1]) or inf)
+    is_sparse = tally.is_numeric and changes < _FEW_CHANGES * total[table.PAIRS]
+    return max(skew, float(losses[3] / (losses[1] or inf))) if is_sparse else skew
