@@ -12,7 +12,7 @@ from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.pair_spelling import PairSpelling
 from sluice_ledger.segments import build_segment_key
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
-from sluice_ledger.sums import find_parser
+from sluice_ledger.sums import find_spelling
 
 PAGE_ENTRIES = 20_000
 """A page ends with the chunk that reaches this number of entries."""
@@ -44,7 +44,6 @@ def read_page(snapshot: Snapshot, values: Values) -> PairLogPage:
         for column, names in segments.items():
             key = build_segment_key(values["candidate"], column)
             names.extend(compress(chunk.second.segments.get(key, repeat(None)), wanted))
-    parsers = (find_parser(snapshot, values, values[one]) for one in ("stable", "candidate"))
     retention = snapshot.read_retention()
     return PairLogPage(
         cursor=end,
@@ -53,7 +52,7 @@ def read_page(snapshot: Snapshot, values: Values) -> PairLogPage:
         retention_seconds=retention.total_seconds() if retention else None,
         marks=(_find_mark(snapshot, values, cursor), _find_mark(snapshot, values, end)),
         segments={column: tuple(names) for column, names in segments.items()},
-        **_normalize(fields, PairSpelling(*parsers)),
+        **_normalize(fields, find_spelling(snapshot, values)),
     )
 
 
@@ -98,5 +97,5 @@ def _normalize(fields: dict[str, list[Any]], spelling: PairSpelling) -> dict[str
         "labels": map(spell_label, *both, fields["labels"]),
     }
     columns = {name: tuple(column) for name, column in spelled.items()}
-    unknown = filter(spelling.is_unknown, {*columns["previous_labels"], *columns["labels"]})
-    return columns | {"unknown_classes": tuple(sorted(unknown))}
+    unpredicted = {*columns["previous_labels"], *columns["labels"]}.difference(*both)
+    return columns | {"unknown_classes": tuple(sorted(filter(spelling.is_unknown, unpredicted)))}

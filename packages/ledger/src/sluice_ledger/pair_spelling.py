@@ -1,9 +1,14 @@
 """Gives the predictions of two revisions and their labels one spelling for each class."""
 
+from collections.abc import Callable, Collection
+
+from sluice_base.labels import is_number
+
 from sluice_ledger.label_parser import (
     LabelParser,
     is_right,
     is_unknown_class,
+    may_be_predicted,
     spell_label,
     texts_match,
 )
@@ -12,9 +17,14 @@ from sluice_ledger.label_parser import (
 class PairSpelling:
     """Spells each class like stable does, or like the candidate if only that has the class."""
 
-    def __init__(self, stable: LabelParser | None, candidate: LabelParser | None) -> None:
-        """A parser is None if its revision has not declared a target."""
-        self._stable, self._candidate = stable, candidate
+    def __init__(
+        self,
+        stable: LabelParser | None,
+        candidate: LabelParser | None,
+        list_classes: Callable[[], Collection[str | None]] = tuple,
+    ) -> None:
+        """Without a declared target, a parser is None. See `may_be_predicted` for the classes."""
+        self._stable, self._candidate, self._list_classes = stable, candidate, list_classes
         self._has_classes = all(one and one.classes for one in (stable, candidate))
         self._renamed = _match_classes(stable, candidate) if stable and candidate else {}
 
@@ -26,7 +36,12 @@ class PairSpelling:
 
     def is_unknown(self, label: str | None) -> bool:
         """Return whether a label is of a class that neither revision has."""
-        return label is not None and is_unknown_class(label, (self._stable, self._candidate))
+        declared = [one for one in (self._stable, self._candidate) if one]
+        if label is None or not is_unknown_class(label, declared):
+            return False
+        if self._stable and self._candidate:
+            return True
+        return not is_number(label) and not may_be_predicted(label, self._list_classes())
 
     def spell_label(self, stable: str, candidate: str, label: str | None) -> str | None:
         """Return a row's label, given both predictions as they were recorded."""

@@ -6,8 +6,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from sluice_ledger.label_parser import describe_renamed
-from sluice_ledger.rollout_reviews import find_spelling
 from sluice_ledger.snapshot import OF_REVISION, Snapshot, Values
+from sluice_ledger.sums import find_spelling
 
 _LABELS: Final = 10_000
 _LATEST: Final = f"""

@@ -15,11 +15,10 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
 from sluice_ledger.namespaces import OWNER
 from sluice_ledger.own_documents import GET_DOCUMENT
 from sluice_ledger.pair_log import PairLogPage
-from sluice_ledger.pair_spelling import PairSpelling
 from sluice_ledger.segments import build_segment_key
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
 from sluice_ledger.sql_monitoring import REVIEW_COLUMNS, to_review
-from sluice_ledger.sums import find_parser
+from sluice_ledger.sums import find_spelling
 
 NO_INPUTS: Final = "{}"
 _PAGE_ROWS: Final = 500
@@ -122,13 +121,6 @@ def read_labels(snapshot: Snapshot, values: Values, pairs: Sequence[DrawnPair]) 
     found = snapshot.select(statement, {**values, "oldest": min(one.review[0] for one in pairs)})
     labels = {(sequence, at): label for sequence, at, label in found}
     return [labels.get(one.review) for one in pairs]
-
-
-def find_spelling(snapshot: Snapshot, values: Values) -> PairSpelling:
-    """Return the common spelling of `stable` and `candidate`."""
-    return PairSpelling(
-        *(find_parser(snapshot, values, values[one]) for one in ("stable", "candidate"))
-    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,6 @@ from sluice_ledger.recorded_inputs import RecordingStatus, is_sampled
 from sluice_ledger.rollout_reviews import (
     NO_INPUTS,
     DrawnPair,
-    find_spelling,
     locate_draws,
     read_draws,
     read_labels,
@@ -31,6 +30,7 @@ from sluice_ledger.rollout_reviews import (
 )
 from sluice_ledger.snapshot import OWNED, Snapshot, Values
 from sluice_ledger.sql_monitoring import SqlMonitoring
+from sluice_ledger.sums import find_spelling
 
 SLICE_ENTRIES = 500_000
 """A longer pair log is read in random slices of about this size, until enough rows are found."""

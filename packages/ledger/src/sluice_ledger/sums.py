@@ -7,18 +7,23 @@ A `limit` is the value that errors are clipped to. Without one, errors are not r
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from functools import cache
 from typing import Any, TypeVar
 
-from sluice_ledger.label_parser import LabelParser, is_unknown_class, labels_agree, parser_for
+from sluice_ledger.label_parser import LabelParser, labels_agree, parser_for
+from sluice_ledger.pair_spelling import PairSpelling
 from sluice_ledger.records import ErrorSums, PairedErrorSums, Target
 from sluice_ledger.segments import CohortCounts, PairedCounts, build_segment_key
 from sluice_ledger.snapshot import OF_REVISION, OWNED, Rows, Snapshot, StoredErrors, Values
+from sluice_ledger.ticks import MAX_NAMED_CLASSES
 
 Counts = TypeVar("Counts")
 ByColumn = dict[str, dict[str, Counts]]
 _Tag = tuple[str, str]
 """The key and the name of a segment."""
 _ZEROS = (0,) * 7
+_SETTLED = 500
+"""After this many predictions, they show the classes of a revision that has declared none."""
 
 
 def _sum(*columns: str) -> str:
@@ -77,6 +82,25 @@ def find_parser(snapshot: Snapshot, values: Values, revision: str) -> LabelParse
     return None
 
 
+def find_spelling(
+    snapshot: Snapshot, values: Values, keys: tuple[str, str] = ("stable", "candidate")
+) -> PairSpelling:
+    """Return the common spelling of the two revisions that `values` has under these keys."""
+    parsers = {values[key]: find_parser(snapshot, values, values[key]) for key in keys}
+
+    @cache
+    def list_classes() -> set[str | None]:
+        found = set[str | None]()
+        for name, parser in parsers.items():
+            who = {"deployment": values["deployment"], "revision": name, "cursor": 0}
+            counts = {} if parser else snapshot.count_classes(who)
+            is_settled = 1 < len(counts) <= MAX_NAMED_CLASSES and sum(counts.values()) >= _SETTLED
+            found.update(counts if is_settled else parser.classes if parser else (None,))
+        return found
+
+    return PairSpelling(parsers[values[keys[0]]], parsers[values[keys[1]]], list_classes)
+
+
 def find_classifiers(snapshot: Snapshot, values: Values, *revisions: str) -> tuple[str, ...]:
     """Return the revisions that are known to predict classes."""
     found = {one: snapshot.select(_HAS_CLASSES, {**values, "revision": one}) for one in revisions}
@@ -115,9 +139,9 @@ def sum_cohort_class(snapshot: Snapshot, values: Values) -> tuple[int, int]:
 
 def count_unknown(snapshot: Snapshot, values: Values) -> int:
     """Return how many mature predictions have a true class that `revision` and `other` lack."""
-    parsers = [find_parser(snapshot, values, values[one]) for one in ("revision", "other")]
+    spelling = find_spelling(snapshot, values, ("revision", "other"))
     rows = snapshot.select(_CLASSES, values)
-    return sum(int(count) for label, count, _ in rows if is_unknown_class(label, parsers))
+    return sum(int(n) for label, n, wrong in rows if n == wrong and spelling.is_unknown(label))
 
 
 def sum_pair_segments(

@@ -35,10 +35,11 @@ SPLIT = replace(PAIRED, comparison="Relative", maturity=timedelta(minutes=1), ta
 def read(tmp_path):
     """Return a function that records rows, and returns a gate's window."""
 
-    def read_window(query, rows, learned=()):
+    def read_window(query, rows, learned=(), *, declared=(STABLE, CANDIDATE)):
         ledger.declare_targets(
             Target(deployment="churn", revision=name, classes=classes, are_texts=True)
             for name, classes in ((STABLE, CLASSES), (CANDIDATE, (*CLASSES, *learned)))
+            if name in declared
         )
         (first,) = source.windows("churn", (query,))
         for at, (old, new) in enumerate(zip(rows.old, rows.new, strict=True)):
@@ -63,8 +64,9 @@ def judge(window):
     return update_pairs(build_hypotheses(gate), Evidence(), window.tally, 0.0)
 
 
-def test_an_unknown_class_does_not_shrink_a_paired_loss(read):
-    found = judge(read(PAIRED, TOPICS.assign(y=TOPICS.y.mask(IS_NEW, "crypto"))))
+@pytest.mark.parametrize("declared", [(STABLE, CANDIDATE), (STABLE,), ()], ids=len)
+def test_an_unknown_class_does_not_shrink_a_paired_loss(read, declared):
+    found = judge(read(PAIRED, TOPICS.assign(y=TOPICS.y.mask(IS_NEW, "crypto")), declared=declared))
 
     known = TOPICS[~IS_NEW]
     loss = (known.y == known.old).mean() - (known.y == known.new).mean()
@@ -87,10 +89,15 @@ def test_a_good_candidate_wins_although_the_models_disagree_on_a_new_class(read,
 @pytest.mark.parametrize(
     ("comparison", "learned"), [("Relative", ()), ("Relative", ("crypto",)), ("Absolute", ())]
 )
-def test_a_split_omits_only_the_classes_that_both_revisions_lack(read, comparison, learned):
+@pytest.mark.parametrize("declared", [(STABLE, CANDIDATE), ()], ids=len)
+def test_a_split_omits_only_the_classes_that_both_revisions_lack(
+    read, comparison, learned, declared
+):
     rows = TOPICS.assign(y=TOPICS.y.mask(IS_NEW, "crypto"))
+    if learned and not declared:
+        rows = rows.assign(new=rows.new.mask(rows.index == 3, "crypto"))
 
-    window = read(replace(SPLIT, comparison=comparison), rows, learned)
+    window = read(replace(SPLIT, comparison=comparison), rows, learned, declared=declared)
 
     counted = (rows if learned or comparison == "Absolute" else rows[~IS_NEW]).query(
         "index % 2 == 0"
