@@ -18,9 +18,11 @@ from sluice.services.labels.outcome_files import read_labels
 from sluice.services.labels.outcomes import build_labels
 from sluice_base.errors import CodedError
 from sluice_base.labels import parse_number
+from sluice_components.draft.target import find_target, set_goal
 from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_column
 from sluice_components.table.format import TableFormat
+from sluice_components.table.profile import profile_table
 from sluice_components.table.read import read_table
 from sluice_components.table.stream import iter_pieces
 from sluice_ledger.label_parser import LabelParser, refusal_reason
@@ -295,3 +297,34 @@ def test_the_ledger_names_the_currency_or_separator_in_a_single_label(label):
     reason = refusal_reason(label, [LabelParser((), are_texts=False)])
 
     assert "currency or thousands separators" in reason
+
+
+@pytest.mark.parametrize("read", [train, predict, compare, upload])
+@pytest.mark.parametrize("suffix", ["csv", "xlsx"])
+def test_a_repeated_column_is_read_only_if_its_copies_are_equal(tmp_path, read, suffix):
+    path, header = tmp_path / f"rows.{suffix}", ("request_id", "label", "label")
+    rows = [(f"r{at}", one, one) for at, one in enumerate([1.5, 2, 3])]
+
+    assert read(write(path, [], header, rows)) == [1.5, 2, 3]
+    with pytest.raises(CodedError) as refused:
+        read(write(path, [], header, [*rows, ("r3", 4, 5)]))
+    assert refused.value.code == "DuplicateColumn"
+
+
+def draft_goal(path, **stated):
+    return set_goal(find_target(profile_table(list_files(str(path)), TableFormat(**stated)), None))
+
+
+def test_a_draft_refuses_a_target_whose_point_may_mark_thousands(tmp_path):
+    path = write(tmp_path / "rows.csv", ["870", "2.600", "915", "1.250"])
+
+    with pytest.raises(CodedError, match="decimals or thousands"):
+        draft_goal(path)
+    assert [draft_goal(path, decimal=one).column.maximum for one in ".,"] == [915, 2600]
+
+
+@pytest.mark.parametrize("cells", [["870", "2.600", "1.25"], ["8.125", "2.600", "1.250"]])
+def test_a_draft_accepts_the_decimals_that_compare_accepts(tmp_path, cells):
+    path = write(tmp_path / "rows.csv", cells)
+
+    assert draft_goal(path).column.maximum == max(compare(path))

@@ -117,8 +117,17 @@ def set_goal(target: ColumnProfile) -> Goal:
     """Determine the task and classes of a target column.
 
     Raises:
-        TargetError: The column is constant, free text or a date.
+        TargetError: The column is constant, free text or a date, or has an ambiguous number.
     """
+    if target.ambiguous and target.type in {ColumnType.INTEGER, ColumnType.FLOAT}:
+        raise TargetError(
+            f"the point in {target.ambiguous!r} of the target {target.name!r} can mark decimals or"
+            " thousands",
+            hint=Text(
+                "use {--source decimal=.} for decimals, or {--source decimal=,} for thousands"
+            ),
+            code="AmbiguousNumber",
+        )
     if target.distinct <= 1 or target.type is ColumnType.TIMESTAMP:
         what = "a date" if target.type is ColumnType.TIMESTAMP else "the same in all rows"
         raise TargetError(

@@ -40,6 +40,7 @@ from sluice_components.split.strategies import refuse_empty_side
 from sluice_components.split.target import (
     derive_target,
     refuse_empty_target,
+    require_one_spelling,
     require_positive_class,
     require_two_classes,
 )
@@ -173,6 +174,7 @@ def _require_target(plan: SplitPlan, whole: _Rows, inside: _Rows, labelled: _Row
         raise refuse_empty_window(plan, pd.Series(whole.times))
     if not labelled.rows:
         raise refuse_empty_target(plan.target, inside.rows)
+    require_one_spelling(labelled.targets, plan.target)
     require_positive_class(pd.DataFrame({plan.target.name: list(labelled.targets)}), plan.target)
 
 

@@ -23,7 +23,12 @@ from sluice_components.split.strategies import (
     split_by_time,
     split_stratified,
 )
-from sluice_components.split.target import add_target, require_positive_class, require_two_classes
+from sluice_components.split.target import (
+    add_target,
+    require_one_spelling,
+    require_positive_class,
+    require_two_classes,
+)
 from sluice_components.step_failure import report_permanent_failure
 
 Plain = dict[str, Any]
@@ -47,6 +52,9 @@ def split(clean: Path, plan: SplitPlan, *, train: Path, holdout: Path) -> SplitR
     frame = read_frame(clean)
     inside = _select_window(frame, plan)
     labelled = add_target(drop_reserved(inside, plan), plan.target)
+    require_one_spelling(
+        labelled[plan.class_column].unique() if plan.class_column else (), plan.target
+    )
     require_positive_class(labelled, plan.target)
     row_split = _choose_rows(labelled, plan)
     parts = _split_frame(labelled, row_split, plan)

@@ -1,14 +1,17 @@
 """Derive the target column, and reject a target that cannot be learned."""
 
-from collections.abc import Collection
-from typing import Any
+from collections.abc import Collection, Iterable
+from typing import Any, Final
 
 import pandas as pd
+from sluice_base.labels import fold_class, is_number
 from sluice_package.portable.problems import format_names
 
 from sluice_components.errors import TargetError
 from sluice_components.plural import format_count
 from sluice_components.project.target import Target, Task
+
+_CODE_LENGTH: Final = 2
 
 
 def add_target(frame: pd.DataFrame, target: Target) -> pd.DataFrame:
@@ -70,6 +73,22 @@ def require_positive_class(frame: pd.DataFrame, target: Target) -> None:
             hint=f"choose one of {format_names(classes)}",
             code="InvalidPositiveClass",
         )
+
+
+def require_one_spelling(classes: Iterable[Any], target: Target) -> None:
+    """Reject classes such as `Refund` and `refund`. Codes such as `Aa` and `aa` may differ.
+
+    Raises:
+        TargetError: A class has two spellings.
+    """
+    first = dict[object, str]()
+    for name in sorted(one for one in classes if isinstance(one, str) and len(one) > _CODE_LENGTH):
+        if not is_number(name) and (other := first.setdefault(fold_class(name), name)) != name:
+            raise TargetError(
+                f"the target {target.name!r} has both {other!r} and {name!r}",
+                hint="use one spelling in the source, or distinct names if the classes differ",
+                code="UnmatchedClass",
+            )
 
 
 def require_two_classes(classes: Collection[Any], rows: int, target: Target, where: str) -> None:

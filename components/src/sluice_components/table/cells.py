@@ -96,6 +96,11 @@ class NumberEvidence:
         """Whether some cells are ambiguous and the column does not determine their style."""
         return self.style is None and self.open_point + self.open_comma > 0
 
+    @property
+    def hides_thousands(self) -> bool:
+        """Whether `1.400` may be 1400. A program that writes 950 would also write 1.4 or 1.45."""
+        return self.is_open and self.whole + self.open_comma > 0
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DateEvidence:

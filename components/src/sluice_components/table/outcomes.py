@@ -119,9 +119,7 @@ class OutcomeNumbers:
             return f"^{AMBIGUOUS.pattern}"
         if self.format.number_style is NumberStyle.COMMA:
             return "" if self._is_text else _OPEN_POINT
-        # A program that writes 950 without decimals would also write 1.4 or 1.45 now and then.
-        is_open = own.is_open and (own.whole or own.open_comma or self._others.comma)
-        return _OPEN_POINT if is_open else ""
+        return _OPEN_POINT if own.hides_thousands or (own.is_open and self._others.comma) else ""
 
 
 def _are_mostly_numbers(cells: pa.ChunkedArray) -> bool:

@@ -8,7 +8,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 import numpy as np
@@ -113,6 +113,8 @@ class ColumnProfile:
     """Whether the source declares the column as categorical, whatever the type of its values."""
     is_row_time: bool = False
     """Whether the column has been chosen as the time of each row."""
+    ambiguous: str = ""
+    """A cell such as `1.400` among whole numbers, unless the decimal separator is settled."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -161,9 +163,19 @@ def profile_table(files: Sequence[TableFile], stated: TableFormat) -> TableProfi
     words |= {_NAMIBIA} & {*found.missing}
     written = _complete(found, columns.values(), style, order, words)
     code_doubts = _find_code_doubts(list(columns.values()), found)
+    is_settled = found.number_style or (style is NumberStyle.COMMA and not number_doubts)
+    profiles = (
+        replace(
+            one.profile(types[name], style, words),
+            ambiguous=one.examples.get(NumberStyle.POINT, "")
+            if one.numbers.hides_thousands and not is_settled
+            else "",
+        )
+        for name, one in columns.items()
+    )
     return TableProfile(
         format=written,
-        columns=tuple(columns[name].profile(types[name], style, words) for name in columns),
+        columns=tuple(profiles),
         repeated=tuple(sorted({name for name in names if name and names.count(name) > 1})),
         incomplete=dict(sorted(incomplete.items())),
         unnamed=names.count(""),

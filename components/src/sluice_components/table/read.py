@@ -248,7 +248,7 @@ def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
     names = respell_header([" ".join(name.split()) for name in opened.names], tidy)
     places = []
     for column, wanted in zip(columns, tidy, strict=True):
-        if names.count(wanted) > 1:
+        if _differ(opened, [place for place, name in enumerate(names) if name == wanted]):
             raise refuse_duplicate(opened.file.name, column, can_nest=opened.layout is None)
         if wanted not in names:
             fault = f"{opened.file.name}: there is no column {column!r}"
@@ -265,6 +265,18 @@ def find_places(opened: OpenedFile, columns: Sequence[str]) -> list[int]:
             )
         places.append(names.index(wanted))
     return places
+
+
+def _differ(opened: OpenedFile, places: list[int]) -> bool:
+    """Return whether columns with one name differ. Joins and concatenation often repeat one."""
+    if len(places) <= 1 or (opened.layout is None and opened.table is None):
+        return len(places) > 1
+    parts = (
+        iter_delimited(opened.file, opened.layout, places)
+        if opened.layout
+        else [read_places(opened, TableFormat(missing=()), places)[0]]
+    )
+    return not all(one.equals(part.column(0)) for part in parts for one in part.columns[1:])
 
 
 def _find_cause(opened: OpenedFile, column: str) -> str:

@@ -169,6 +169,15 @@ def test_a_target_with_one_class_is_refused(run):
         run(table(delays=[10] * 20))
 
 
+def test_two_spellings_of_a_class_are_refused_unless_they_are_short_codes(run):
+    frame, target = table(days=[1] * 40), Target(column="delay")
+
+    with pytest.raises(TargetError, match="both 'Refund' and 'refund'"):
+        run(frame.assign(delay=["refund", "Refund", "keep", "keep"] * 10), RANDOM, target)
+    report, *_ = run(frame.assign(delay=["AA", "Aa", "aa", "aa"] * 10), RANDOM, target)
+    assert len(report.classes) == 3
+
+
 def test_a_hold_out_with_one_class_is_refused(run):
     with raises(TargetError, "SingleClass", " 1", " 4"):
         run(table(delays=[10, 20] * 8 + [20] * 4))
