@@ -37,6 +37,9 @@ HARMLESS = {
     ".source.separator: default is None": "a comma, unless the file has another",
     ".joins[].source.separator: default is None": "a comma, unless the file has another",
     ".spec.model.replicas: default is None": "one, unless an autoscaler says more",
+    ".spec.rollback: default is {'bake': '30m', 'onLateHarm': None, 'scoring': None}": (
+        "the same bake, and two new fields"
+    ),
     r".spec.gates[].margin: pattern is ^[0-9]{1,9}(\.[0-9]{1,6})?$": "it took 5 digits before",
     r".settings.ledger: pattern is ^([^{}\s]|\{\{.*\}\}|\{namespace\})*$": "one more alternative",
     r".split.gap: pattern is ^(\d+(\.\d+)?(ms|[smhdw]))+$": "also fractions and milliseconds",

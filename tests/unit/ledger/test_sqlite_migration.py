@@ -278,7 +278,8 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
         for (arguments, results), namespace in product(saved, ("", "shop")):
             view = ledger.in_namespace(namespace)
             found = {one.path: asdict(view.query(one)) for one in build_queries(**arguments)}
-            assert results.items() <= json.loads(json.dumps(found)).items(), arguments
+            found = json.loads(json.dumps(found))
+            assert {path: found[path] for path in results} == results, arguments
         assert ledger.append_served([served("r")]) == 1
     assert len(saved) > 1
 

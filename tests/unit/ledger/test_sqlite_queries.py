@@ -54,6 +54,7 @@ def test_no_gate_query_or_lookup_scans_a_whole_table(tmp_path):
     tables = {step.split()[1] for step in scans}
     first_row_only = {"erased", "erased_subject", "recording"}
     small = {"position", "wanted", "asked", "json_each", "namespace", "subject_key"}
+    small.add("latest")  # a subquery with a limit
     assert tables == small | first_row_only | {"archive_problem", "archive_block"}
     # This partial index has only the rows of the last minutes.
     assert all("archive_block_waiting" in one for one in scans if "archive_block" in one)

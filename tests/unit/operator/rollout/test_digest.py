@@ -113,16 +113,13 @@ def test_decisions_that_an_earlier_run_shows_are_verified_after_rewording(monkey
 
 @pytest.mark.slow
 def test_the_earlier_records_cover_exactly_the_codes_that_have_a_frozen_text():
-    texts = [
-        text
-        for result in decide_recorded_passes()
-        for text in (
-            *(text for _, text in list_texts(result.after)),
-            *(event.message for event in result.decision.events),
-            *(format_findings(state) for state in result.after.gates.values()),
-        )
-    ]
-    codes = set(list_codes(tuple(texts)))
+    results = decide_recorded_passes()
+    decided = [text for one in results for _, text in list_texts(one.after)]
+    decided += [event.message for one in results for event in one.decision.events]
+    shown = [format_findings(state) for one in results for state in one.after.gates.values()]
+    # This warning about an undecided gate is only displayed, so no digest covers it.
+    warning = {"FindingsWithWarning", "NoCommonPeriod"}
+    codes = set(list_codes(tuple(decided))) | (set(list_codes(tuple(shown))) - warning)
     assert all(wording.templates.keys() == codes for wording in WORDINGS)
 
 

@@ -384,6 +384,7 @@ def test_a_rule_that_always_promotes_has_no_effect(position, monkeypatch):
 
 
 def test_keeping_a_contradicted_promotion_requires_the_name_of_its_finding():
-    rollout = Held([MIRROR, JUDGE], loses_a_class(), (QUALITY, RECALL)).wait(2 * DAY)
+    rollout = Held([MIRROR, JUDGE], loses_a_class(), (QUALITY, RECALL))
+    rollout.edit(rollback={"bake": "0s", "onLateHarm": "Report"}).wait(2 * DAY)
     assert rollout.do(Verb.ACCEPT).status.follow_up.overturned
     assert rollout.do(Verb.ACCEPT, ("VerdictOverturned",)).status.follow_up is None
