@@ -100,7 +100,7 @@ def test_each_namespace_has_its_own_classes(shop, bank):
     for one, classes in ((shop, ("0", "1")), (bank, ("1", "7"))):
         one.declare_targets([Target(deployment="churn", revision=STABLE, classes=classes)])
         one.append_predictions([answered("r")])
-    assert [len(one.take_labels([truth("r", "7")]).refused) for one in (shop, bank)] == [1, 0]
+    assert [one.take_labels([truth("r", "7")]).unpredicted for one in (shop, bank)] == [("7",), ()]
 
 
 def test_each_namespace_has_its_own_monitoring_data(shop, bank):

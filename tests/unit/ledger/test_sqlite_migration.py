@@ -265,6 +265,8 @@ def restore_dump(path: Path, version: int) -> list:
     for _, results in saved["results"] if version == 11 else ():
         for part in results["/v1/outcomes/request"]["parts"]:
             part["replaced"] = {}  # a later field
+    for _, results in saved["results"] if version == 13 else ():
+        results["/v1/outcomes/pair-log"]["unknown_classes"] = []  # a later field
     return saved["results"]
 
 
