@@ -110,3 +110,21 @@ def test_weighted_amounts_need_more_rows_if_few_predictions_differ(share, verdic
         weights=rng.uniform(0.5, 2, rows),
     )
     assert compare_table(table, GOALS["weighted"][0], MARGIN).gates[0].verdict == verdict
+
+
+@pytest.mark.parametrize(("size", "verdict"), [(5, "Safe"), (30, "Inconclusive")])
+def test_a_few_errors_of_a_far_better_model_prevent_safe_only_if_large(tmp_path, size, verdict):
+    rng, rows = np.random.default_rng(0), 2400
+    labels = rng.normal(500, 100, rows)
+    stable, candidate = labels + rng.normal(0, 5, rows), labels + rng.normal(0, 0.01, rows)
+    candidate[::1200] += size
+    objective = replace(SQUARED, error_cap=40.0)
+    table = PairTable(
+        labels=labels,
+        predictions=np.stack((stable, candidate)),
+        confidences=np.full((2, rows), np.nan),
+        hashes=rng.integers(2**64, size=rows, dtype=np.uint64),
+    )
+    assert compare_table(table, objective, MARGIN).gates[0].verdict == verdict
+    with open_gate(tmp_path, objective, metric="MeanSquaredError", margin=str(MARGIN)) as live:
+        assert live.judge(labels, stable, candidate) == (verdict, None)

@@ -27,6 +27,7 @@ from sluice_judge.pairs.rows import PairRows, Values
 from sluice_judge.pairs.units import Unit, Units
 from sluice_judge.pairs.wealth import Bet, bet_on_bounded, bet_on_mean, bet_on_unbounded
 from sluice_judge.search import find_limit
+from sluice_judge.unbounded_mean import MIN_EFFECTIVE_SIZE
 
 _STARTS = 320
 """An upper bound on the cohort boundaries of one attempt: 32, and 16 more for each doubling."""
@@ -54,6 +55,8 @@ class Sample:
     units: Units = field(default_factory=Units)
     corrections: FloatArray | None = None
     """What `losses` lacks, if any loss is limited. See `plain`."""
+    may_pad: bool = False
+    """Whether the rules allow a proof on `padded`."""
     skew: float = 0.0
     """The typical size of the candidate's extra losses, if they are larger than its gains."""
 
@@ -67,6 +70,20 @@ class Sample:
         """Like `plain`, but errors that only stable makes stay limited, with less variance."""
         assert self.corrections is not None
         return self._correct(self.corrections[:6] - self.corrections[6:])
+
+    @property
+    def padded(self) -> "Sample | None":
+        """The sample with more of the candidate's large losses, if a few rows dominate its sum.
+
+        Such a sum is too uncertain for a test of unbounded losses. A candidate that is still
+        within the margin with enough of these rows needs no more labels.
+        """
+        _, _, total, _, squares, _ = self.losses.tolist()
+        if not self.may_pad or total**2 >= MIN_EFFECTIVE_SIZE * squares:
+            return None
+        large = squares / total
+        rows = MIN_EFFECTIVE_SIZE * np.array((0.0, 0.0, large, 0.0, large**2, 0.0))
+        return replace(self, cohorts=np.vstack((self.cohorts, rows)))
 
     def _correct(self, by: FloatArray) -> "Sample":
         units = Units(looks_once=self.units.looks_once)
@@ -243,6 +260,8 @@ class Measure(ABC):
         """
         gain = self.build_gain(test, sample, limit)
         limited = self.weigh(test, sample, gain)
+        if test.highest is None and self.is_numeric and (padded := sample.padded):
+            limited = max(limited, self.weigh(test, padded, gain))
         if sample.corrections is None:
             return limited
         if gain.sums(sample.plain.losses)[0] < 0:

@@ -7,7 +7,7 @@ from math import inf
 from typing import Self
 
 import numpy as np
-from sluice_core.rules_version import SIXTH_RULES
+from sluice_core.rules_version import PROOF_RULES, SIXTH_RULES
 from sluice_core.tally import Tally
 from sluice_core.text import to_one_line
 from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
@@ -77,6 +77,7 @@ class UsableTally:
         usable.counts_units = paired.rules >= SIXTH_RULES
         usable._checks_left_out = usable.counts_units and paired.tally.extent is not None
         usable.checks_plain = not paired.accepts_limits
+        usable.sample = replace(usable.sample, may_pad=paired.rules >= PROOF_RULES)
         if usable.checks_plain and paired.tally.plain:
             found = table.to_matrix(paired.tally.plain, len(usable.sums), WIDTH)
             if (found := found[usable.sample.cohorts[:, 0] > 0]).any():
