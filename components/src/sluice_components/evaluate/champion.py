@@ -8,6 +8,7 @@ import math
 import pickle
 import shlex
 import warnings
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from numpy.typing import NDArray
 from sklearn.base import clone, is_regressor
 from sluice_core.errors import SpecError
 from sluice_core.types import Verdict
+from sluice_ledger.label_parser import describe_renamed
 from sluice_package.contract import PredictionInterval
 from sluice_package.environment.store import find_interpreter
 from sluice_package.errors import PackageError
@@ -45,6 +47,7 @@ from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
 from sluice_components.holdout_predictions import (
     AnyPredictions,
+    Predictions,
     find_classes,
     join_predictions,
     predict_holdout,
@@ -269,8 +272,23 @@ def _judge_objective(
     except SpecError as error:
         found = _not_comparable(error.problem)
     classes = {class_text(name) for name in getattr(challenger.model, "classes_", ())}
+    known = {*classes, *champion.contract.classes}
+    if found.verdict != Verdict.HARM and (problem := _find_renamed(pair[1], known)):
+        reason, verdict = f"inconclusive: {problem}; correct these labels", Verdict.INCONCLUSIVE
+        found = Comparison(
+            standing=ChampionResult.INCONCLUSIVE, reason=reason, verdict=verdict.value
+        )
     losses = (*find_gross_faults(champion, classes, pair), *found.losses)
     return found.model_copy(update={"champion": champion.digest, "losses": losses})
+
+
+def _find_renamed(old: AnyPredictions, known: set[str]) -> str:
+    """Describe a class that only the hold-out has, if it seems to replace one of both models."""
+    if not isinstance(old, Predictions) or not (unknown := set(old.classes) - known):
+        return ""
+    names = np.array(old.classes, dtype=object)
+    pairs = Counter(zip(names[old.predicted], names[old.truth], strict=True))
+    return describe_renamed(pairs, unknown)
 
 
 def _apply_rejection(rule: Champion, judged: Comparison) -> Comparison:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from sluice_ledger.label_parser import describe_renamed
+from sluice_ledger.logs import LATE
 from sluice_ledger.snapshot import OF_REVISION, Snapshot, Values
 from sluice_ledger.sums import find_spelling
 
@@ -28,7 +29,8 @@ class RenamedClass:
 def read_renamed(snapshot: Snapshot, values: Values) -> RenamedClass:
     """Return the result of a `RenamedClassQuery`."""
     spelling, pairs = find_spelling(snapshot, values), Counter[tuple[str, str]]()
-    for said, label, rows in snapshot.select(_LATEST, {**values, "revision": values["stable"]}):
-        pairs[said, spelling.spell_label(said, said, label) or ""] += rows
+    for revision in (values["stable"], f"{values['stable']}{LATE}"):  # requests, and batches
+        for said, label, rows in snapshot.select(_LATEST, {**values, "revision": revision}):
+            pairs[said, spelling.spell_label(said, said, label) or ""] += rows
     unknown = {label for _, label in pairs if spelling.is_unknown(label)}
     return RenamedClass(problem=describe_renamed(pairs, unknown))
