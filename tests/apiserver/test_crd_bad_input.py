@@ -52,6 +52,7 @@ CANARY = deployment(
     strategy={
         "type": "Canary",
         "ungated": False,
+        "waitForQuality": True,
         "maxWeightBeforeObjectives": 50,
         "steps": [
             {"preview": {"testers": ["qa"]}},
@@ -108,7 +109,7 @@ CANARY = deployment(
         "featureSources": [{"view": "visits", "source": "s3://data/visits"}],
     },
     recording={"sampleRate": "0.5", "maxSize": "2Gi", "retention": "720h"},
-    rollback={"bake": "30m"},
+    rollback={"bake": "30m", "onLateHarm": "Undo", "scoring": {"period": "720h", "percent": 10}},
     suspend=False,
     progressDeadline="10m",
     noDataLimit="5m",

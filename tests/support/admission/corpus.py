@@ -215,7 +215,7 @@ CASES: tuple[Case, ...] = (
     ),
     Case(
         rule="detector-names-its-class",
-        before=server(_DETECTS | _scores("a", "b", positive="a")),
+        before=server(_scores("a", "b")),
         accepted=server(_DETECTS | _scores("a", "b", positive="b")),
         refused=server(_DETECTS | _scores("a", "b")),
     ),

@@ -32,7 +32,7 @@ def withhold_traffic(spec: Spec, result: RuleResult, seen: Observation) -> RuleR
 
 
 def _must_withhold(spec: Spec, status: Status) -> bool:
-    """A failover that has begun continues, because stable cannot take the clients back yet."""
+    """A failover that has begun continues, because stable cannot serve clients again yet."""
     is_serving = status.on_trial and status.weight > 0 and not spec.is_external
     if not is_serving or status.going_back or status.has_failed_over:
         return False
