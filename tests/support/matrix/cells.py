@@ -36,7 +36,7 @@ selective_labels     biased    waits     biased    biased    coverage biased    
 only_positives       one-class one-class one-class one-class coverage one-class one-class one-class one-class
 candidate_fails      failed    failed    failed    harm      !failed  harm      failed    harm      -output
 heavy_rows_lost      harm      harm      harm      waits     !weight  -weight   waits     waits     !weight
-missing_weights      weight    weight    weight    !unsent   !weight  -weight   !unsent   !unsent   !weight
+missing_weights      weight    weight    weight    weight    !weight  -weight   weight    weight    !weight
 rare_class_lost      waits     waits     waits     waits     waits    waits     waits     waits     harm
 common_positive      common    common    common    common    waits    common    common    common    waits
 """  # noqa: E501 - a table
@@ -57,7 +57,7 @@ CAUSES = {
     "one-class": "the same outcome|only the class|every label in|almost none is for a row",
     "coverage": "too few labels",
     "failed": "no prediction for|rejects .*rows|predictions are NaN",
-    "weight": "the weight 'w' is missing",
+    "weight": "the weight 'w' is missing|no valid weight",
     "common": "the more common (class|one)",
     "drift": "prediction has drifted",
 }
@@ -74,7 +74,6 @@ KNOWN_FAULTS = {
     "!float32": "A package compares a float32 score with its threshold as a float64",
     "!gap": "Training drops the rows without a label before it compares the models",
     "!tails": "The monitor limits large errors, and calls the rest of the loss noise",
-    "!unsent": "A live weighted gate tolerates a few rows without a weight, however heavy",
     "!weight": "Relative gates and the monitor ignore the weight of the objective",
     "!zone": "Training counts UTC days if the times carry their own offsets",
 }

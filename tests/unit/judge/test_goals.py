@@ -263,6 +263,25 @@ def test_shadow_tolerates_only_a_few_missing_weights(step, outcome):
     assert ("no valid weight for 10% of its predictions" in text) == (step == 10)
 
 
+def test_loss_on_the_few_rows_without_a_weight_withholds_safe():
+    pairs, amounts = payments(0.41, 0.39)
+    lost = np.flatnonzero((pairs.labels == "1") & (pairs.predictions == "1").all(axis=0))[::50]
+    pairs.predictions[1, lost], amounts[lost] = "0", np.nan
+
+    rollout = shadow(pairs, amounts)
+
+    text = format_findings(rollout.status.gates["weighted"])
+    assert rollout.outcome == "Shadowing"
+    assert f"no valid weight for {len(lost)} predictions, and is worse on them" in text
+
+
+def test_loss_on_rows_without_a_weight_does_not_delay_harm():
+    pairs, amounts = payments(0.1, 0.1)
+    amounts[::25] = np.nan
+
+    assert shadow(pairs, amounts).status.gates["weighted"].evidence.verdict == "Harm"
+
+
 def test_shadow_with_weights_waits_for_labels_instead_of_a_backtest():
     pairs, amounts = payments(0.41, 0.39)
 

@@ -179,6 +179,8 @@ class Tally:
     this number keeps the earlier one."""
     weighted: Annotated[tuple[int, int], Field(exclude_if=lambda one: not any(one))] = (0, 0)
     """For a weighted metric in a shadow: how many pairs have a valid weight, and how many none."""
+    unweighted: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0, 0)
+    """For the pairs without a weight: the sum of the candidate's extra loss, and of its squares."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
     matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """See `TallyQuery` for both."""

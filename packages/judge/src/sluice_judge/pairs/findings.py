@@ -39,9 +39,8 @@ _FIXED_TEXTS = {
         " the labels, or promote the candidate manually if they are right"
     ),
     LabelProblem.NO_WEIGHTS: (
-        "the candidate has recorded no valid weight for {lacking:.0%} of its predictions; send the"
-        " weight column with each request and retry the rollout, or run a backtest on a table that"
-        " has the column"
+        "the candidate has recorded no valid weight for {lacking}; send the weight column with each"
+        " request and retry the rollout, or run a backtest on a table that has the column"
     ),
 }
 
@@ -130,11 +129,18 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
             | LabelProblem.INVERTED
             | LabelProblem.NO_WEIGHTS
         ):
-            lacking = paired.tally.weighted[1] / max(sum(paired.tally.weighted), 1)
+            lacking = _describe_unweighted(usable)
             text = _FIXED_TEXTS[paired.problem].format(baseline=test.baseline, lacking=lacking)
         case LabelProblem.SELECTIVE:
             text = _describe_selection(usable)
     return Message(paired.problem.value, text)
+
+
+def _describe_unweighted(usable: UsableTally) -> str:
+    known, lacking = usable.tally.weighted
+    if usable.selection.problem is LabelProblem.NO_WEIGHTS or not usable.loses_unweighted:
+        return f"{lacking / max(known + lacking, 1):.0%} of its predictions"
+    return f"{format_count(lacking, 'prediction')}, and is worse on them"
 
 
 def _describe_selection(usable: UsableTally) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import cached_property
-from math import inf
+from math import inf, sqrt
 from typing import Self
 
 import numpy as np
@@ -29,6 +29,8 @@ from sluice_judge.segment_e_values import THIN_SHARE, compute_limits
 
 _DIFFERENCE = Gain(1.0, -1.0, 0.0)
 _FEW_CHANGES = 0.05
+_UNWEIGHTED_SCORE = 2.0
+"""The standard errors from which a loss on the pairs without a weight withholds Safe."""
 
 
 class UsableTally:
@@ -113,6 +115,12 @@ class UsableTally:
         is_partial = 0 < self.sample.losses[0] < self.total[table.LOSSES.start]
         is_checked = self._checks_left_out and is_partial and self.selection.bounded.any()
         return bool(is_checked) and self.estimate_whole_loss(test) > test.margin
+
+    @property
+    def loses_unweighted(self) -> bool:
+        """Whether the candidate is worse on the pairs without a weight, which may be heavy."""
+        total, squares = self.tally.unweighted
+        return total > _UNWEIGHTED_SCORE * sqrt(max(squares, 0.0)) > 0
 
     @cached_property
     def timeline(self) -> Timeline:

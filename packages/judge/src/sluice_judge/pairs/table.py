@@ -96,6 +96,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         outliers=(before.outliers[0] + more.outliers[0], before.outliers[1] + more.outliers[1]),
         excess=tuple(map(add, before.excess, more.excess)),
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
+        unweighted=tuple(map(add, before.unweighted, more.unweighted)),
         cubes=before.cubes + more.cubes,
         repeats=more.repeats or before.repeats,
         is_recount=before.is_recount,
@@ -197,10 +198,11 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
-    excess, cubes, plain = np.zeros(4), 0.0, Tally()
+    excess, unweighted, cubes, plain = np.zeros(4), np.zeros(2), 0.0, Tally()
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
         is_counted = is_marked if measure.only_positives else is_labelled & is_comparable(labels)
+        unweighted += sign * _sum_unweighted(measure, rows, labels, is_counted & ~rows.has_weight)
         is_counted = is_counted & rows.has_weight
         limited = measure.compute_losses(rows, labels)
         losses = sign * compute_moments(limited, is_counted)
@@ -237,8 +239,20 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         plain=plain.plain,
         plain_groups=plain.plain_groups,
         weighted=rows.count_weights(is_new),
+        unweighted=tuple(unweighted.tolist()),
         is_recount=False,
     )
+
+
+def _sum_unweighted(
+    measure: Measure, rows: PairRows, labels: Values, is_counted: BoolArray
+) -> FloatArray:
+    """Return `Tally.unweighted`."""
+    if not is_counted.any():
+        return np.zeros(2)
+    equal = replace(rows, page=replace(rows.page, weights=np.ones(len(labels))))
+    extra = np.diff(measure.compute_losses(equal, labels)[:, is_counted], axis=0)
+    return np.array((extra.sum(), (extra**2).sum()))
 
 
 def sum_cubes(query: TallyQuery, losses: FloatArray | BoolArray, is_counted: BoolArray) -> float:

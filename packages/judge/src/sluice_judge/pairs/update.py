@@ -145,6 +145,8 @@ def _find_problem(
     is_checked = paired.rules >= SIXTH_RULES and not paired.tally.extent
     if is_checked and are_inverted(paired.tally, total, usable.effects[0]):
         return LabelProblem.INVERTED
+    if usable.loses_unweighted:
+        return LabelProblem.NO_WEIGHTS
     return LabelProblem.SELECTIVE if usable.hides_loss(test) else usable.selection.problem
 
 
@@ -174,7 +176,8 @@ def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
 def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     measure, sample = usable.measure, usable.sample
     proof = measure.prove(test, sample.effective)
-    if usable.hides_loss(test) or usable.tally.ranking_loss > test.margin:
+    is_doubtful = usable.hides_loss(test) or usable.loses_unweighted
+    if is_doubtful or usable.tally.ranking_loss > test.margin:
         proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
     if usable.find_limited_segment(test):
         proof = Proof(
