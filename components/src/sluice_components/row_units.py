@@ -34,17 +34,21 @@ class RowUnits:
             None if self.weights is None else self.weights[rows],
         )
 
-    def to_local(self, timezone: str | None, cells: pa.ChunkedArray | None = None) -> "RowUnits":
+    def to_local(
+        self, timezone: str | None, cells: pa.ChunkedArray | None = None, offset: float = 0.0
+    ) -> "RowUnits":
         """Return the units in local time, so that the judge's days begin at local midnight.
 
         Args:
             timezone: The source's zone.
             cells: The time column as it was written, whose own zone or offsets take precedence.
+            offset: The seconds that apply without a zone, if the cells are no longer available.
         """
         if self.times is None:
             return self
         cells = pa.chunked_array([], pa.null()) if cells is None else cells
-        return replace(self, times=self.times + find_offsets(cells, self.times, timezone))
+        offsets = find_offsets(cells, self.times, timezone) + (0.0 if timezone else offset)
+        return replace(self, times=self.times + offsets)
 
 
 def read_units(frame: pd.DataFrame, time: str | None, group: Sequence[str]) -> RowUnits:

@@ -31,7 +31,7 @@ repeated_rows        copies    copies    !copies   !copies   waits    !copies   
 few_labels           waits     waits     waits     waits     coverage waits     waits     waits     waits
 unlabelled_days      gap       !gap      gap       gap       waits    gap       gap       gap       drift
 few_days             days      days      days      days      waits    days      days      days      -future
-time_zones           days      !zone     days      -zone     -zone    -zone     -zone     -zone     -zone
+time_zones           days      days      days      -zone     -zone    -zone     -zone     -zone     -zone
 selective_labels     biased    waits     biased    biased    coverage biased    biased    biased    biased
 only_positives       one-class one-class one-class one-class coverage one-class one-class one-class one-class
 candidate_fails      failed    failed    failed    harm      !failed  harm      failed    harm      -output
@@ -75,5 +75,4 @@ KNOWN_FAULTS = {
     "!gap": "Training drops the rows without a label before it compares the models",
     "!tails": "The monitor limits large errors, and calls the rest of the loss noise",
     "!weight": "Relative gates and the monitor ignore the weight of the objective",
-    "!zone": "Training counts UTC days if the times carry their own offsets",
 }

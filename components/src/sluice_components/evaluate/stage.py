@@ -82,6 +82,7 @@ from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_sample import read_sample
 from sluice_components.row_units import RowUnits, read_units
 from sluice_components.step_failure import report_permanent_failure
+from sluice_components.table.local_times import OFFSETS_KEY
 
 Plain = dict[str, Any]
 
@@ -204,9 +205,9 @@ def evaluate(
     )
     if champion and config.champion:
         judged = {one.column: assign_segments(one, frame) for one in segments[:MAX_SEGMENT_COLUMNS]}
-        challenger = replace(
-            challenger, units=replace(units.to_local(config.timezone), segments=judged)
-        )
+        offset = frame.attrs.get(OFFSETS_KEY, {}).get(config.time, 0.0)
+        local = units.to_local(config.timezone, offset=offset)
+        challenger = replace(challenger, units=replace(local, segments=judged))
     compared = compare_with_champion(champion, config.champion, challenger, config.seed)
     if config.champion and not config.champion.metric:
         compared = check_harm(compared, is_refused=config.checks.objective)

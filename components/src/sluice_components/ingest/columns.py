@@ -17,6 +17,7 @@ from sluice_components.project.config import UNREADABLE
 from sluice_components.project.source import Source
 from sluice_components.table.convert import convert_without_doubt
 from sluice_components.table.format import TableFormat
+from sluice_components.table.local_times import OFFSETS_KEY, find_latest_offset
 from sluice_components.table.spellings import Facts, observe_column
 
 Contract = Mapping[str, Column]
@@ -45,20 +46,26 @@ def convert_columns(
     Messages use the names in `stored`, if the source has other names than the contract.
     `facts` receives the spelling of each column that it does not have yet.
     """
-    series = dict[str, "pd.Series[Any]"]()
+    series, offsets = dict[str, "pd.Series[Any]"](), dict[str, float]()
     for name in tuple(columns):
         column, shown = find_column(contract, name), (stored or {}).get(name, name)
         if facts is not None and name not in facts:
             facts[name] = observe_column(columns[name], column.type, formats[name])
         found = convert_without_doubt(
-            columns.pop(name), column.type, f"{where}: the column {shown!r}", formats[name]
+            columns[name], column.type, f"{where}: the column {shown!r}", formats[name]
         )
+        is_time = column.type is ColumnType.TIMESTAMP
+        if is_time and (offset := find_latest_offset(columns[name], found.values)):
+            offsets[name] = offset
+        del columns[name]
         values = to_series(found.values, find_dtype(column, nullable=True))
         padded = find_padded_categories(column)
         series[name] = values.replace(padded) if padded else values
         if found.unreadable.null_count < len(found.unreadable):
             series[f"{UNREADABLE}{name}"] = to_series(found.unreadable, "str")
-    return pd.DataFrame(series, copy=False)
+    frame = pd.DataFrame(series, copy=False)
+    frame.attrs = {OFFSETS_KEY: offsets} if offsets else {}
+    return frame
 
 
 def find_padded_categories(column: Column) -> dict[str, str]:

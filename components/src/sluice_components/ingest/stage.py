@@ -195,10 +195,12 @@ def build_table(
     frame = convert_columns(
         cells, contract, name_source(source, base), dict.fromkeys(cells, source), facts=facts
     )
+    marks = frame.attrs  # joins drop them
     for join in joins:
         frame = _join_source(frame, join, contract, base, screen, facts=facts)
     if views.views:
         frame = _add_features(frame, views, contract, base, screen)
+    frame.attrs = marks
     extra = [name for name in frame.columns if name.startswith(UNREADABLE)]
     frame = save_origin(frame[[*contract, *extra]], origin)
     if screen:

@@ -16,6 +16,8 @@ _OFFSET: Final = (
     r":[0-9.,]+ ?(?:[AP]M ?)?(?:UTC|GMT)?"
     r"(?P<sign>[-+])(?P<hours>[0-9]{1,2}?):?(?P<minutes>[0-9]{2})?\s*$"
 )
+OFFSETS_KEY: Final = "offsets"
+"""The entry of a table's `attrs` with the nonzero result of `find_latest_offset` by column."""
 _UTC: Final = frozenset({None, "UTC", "Etc/UTC", "+00:00"})
 _SAMPLE_ROWS: Final = 2**10
 _QUARTER_HOUR: Final = 900
@@ -44,6 +46,15 @@ def find_offsets(
     for zone, local in split_zones(cells) if _has_match(cells, NAMED_ZONE) else ():
         offsets = np.where(local.is_valid(), _find_zone_offsets(times, zone), offsets)
     return offsets
+
+
+def find_latest_offset(cells: pa.ChunkedArray, times: pa.ChunkedArray) -> float:
+    """Return the offset that the latest cell states, given the cells as timestamps in UTC."""
+    if times.null_count == len(times):
+        return 0.0
+    numbers = times.cast(pa.timestamp("us")).cast(pa.int64())
+    place = pc.index(numbers, latest := pc.max(numbers)).as_py()
+    return float(find_offsets(cells.slice(place, 1), np.array([latest.as_py() / 1e6]), None)[0])
 
 
 def _find_zone_offsets(times: NDArray[np.float64], zone: str | None) -> NDArray[np.float64]:

@@ -154,3 +154,12 @@ def test_days_begin_at_midnight_in_the_sources_time_zone(tmp_path, step, verdict
     old = train(tmp_path / "old", {}, **local)
 
     assert read_evaluation(train(tmp_path, SIMILAR, old, **local)).champion.verdict == verdict
+
+
+@pytest.mark.parametrize(("step", "verdict"), [("43s", "Inconclusive"), ("57s", "Safe")])
+def test_days_begin_at_midnight_by_the_offset_in_the_cells(tmp_path, step, verdict):
+    times = pd.date_range("2024-01-01", periods=COUNT, freq=step, tz="America/Denver")
+    local = {"time": "at", "rows": ROWS.assign(at=times)}
+    old = train(tmp_path / "old", {}, **local)
+
+    assert read_evaluation(train(tmp_path, SIMILAR, old, **local)).champion.verdict == verdict
