@@ -7,9 +7,10 @@ import pytest
 from sluice_core.api.load import parse, parse_documents
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
+from sluice_judge.compare.default_gates import run_default_gates
 from sluice_judge.compare.judging import compare_table
 from sluice_judge.tables import PairTable
-from sluice_judge.validity.copies import count_distinct
+from sluice_judge.validity.copies import count_distinct, mix_keys
 from sluice_judge.validity.flaws import list_flaws
 from sluice_judge.validity.rows import LabelledRows
 from sluice_judge.verdict import explain
@@ -116,6 +117,31 @@ def test_copies_of_a_row_count_once_in_a_shadow(tmp_path, rows, verdict):
     with open_gate(tmp_path, BINARY, metric="Accuracy", margin="0.02") as live:
         assert live.judge(*columns) == (verdict, None)
         assert ("are copies" in explain(live.state.test, live.state.evidence)) == (rows < ROWS)
+
+
+@pytest.mark.parametrize(
+    ("rows", "labels", "margin", "verdict"),
+    [
+        (24, ROWS, "0.3", "Inconclusive"),
+        (120, ROWS, "0.01", "Inconclusive"),
+        (120, ROWS // 4, "0.01", "Inconclusive"),
+        (ROWS // 2, ROWS, "0.01", "Safe"),
+    ],
+)
+def test_copies_count_once_in_a_proof_without_labels(tmp_path, rows, labels, margin, verdict):
+    truth, *outputs = (np.tile(one, ROWS // rows) for one in draw_scores(rows))
+    with open_gate(tmp_path, BINARY, metric="Accuracy", margin=margin) as live:
+        live.label(live.send(*outputs)[:labels], truth[:labels])
+        assert [live.poll(700)[0] for _ in range(2)] == [verdict] * 2
+
+
+@pytest.mark.parametrize(("rows", "verdict"), [(120, "Inconclusive"), (ROWS // 2, "Safe")])
+def test_grouped_copies_count_once_in_a_table(rows, verdict):
+    table = build_table(*draw_scores(rows))
+    names = ("labels", "predictions", "confidences", "hashes")
+    copied = {one: np.tile(getattr(table, one), ROWS // rows) for one in names}
+    table = PairTable(**copied, groups=mix_keys(copied["hashes"] + 1), repeats=ROWS / rows)
+    assert run_default_gates(table, BINARY, 0.01).verdict == verdict
 
 
 def test_copies_of_a_row_count_once_in_a_canary(tmp_path):

@@ -33,6 +33,8 @@ class ScoredRows:
     """False for traffic of less than a day, which is judged like a shadow of that length."""
     groups: NDArray[np.uint64] | None = None
     """Uniform hashes that are equal for rows that are not independent, and 0 for all others."""
+    repeats: float = 0.0
+    """The labelled rows for each distinct one, or 0 if few are copies."""
     segments: Mapping[str, Values] = field(default_factory=dict)
     """Each row's segment by column, as a model server tags it, or "" if it is unknown."""
     weights: NDArray[np.float64] | None = None
@@ -56,6 +58,7 @@ class ScoredRows:
             hashes=self.candidate.hashes,
             times=None if times is None else times + self.offsets,
             groups=self.groups,
+            repeats=self.repeats,
             segments=self.segments,
             weights=self.weights,
         )

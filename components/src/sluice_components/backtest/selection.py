@@ -10,6 +10,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
+from sluice_judge.validity.copies import FEW_REPEATS
 from sluice_judge.validity.flaws import list_flaws
 from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import read_objective
@@ -198,7 +199,8 @@ class RowSelection:
             anchor = ModelScores(*(np.where(models[2].accepted[kept], *pair) for pair in pairs))
         times = None if self.times is None else self.times[kept]
         counts_days = self._check_span(times)
-        groups = self._find_groups(models[:2], mix_hashes(stable.hashes, candidate.hashes))
+        keys = self._identify_rows(models[:2], mix_hashes(stable.hashes, candidate.hashes))
+        groups, repeats = self._find_groups(models[:2], keys), self._count_repeats(keys, labels)
         segments = {name: self._find_segments(models[0], name) for name in self._job.segments}
         rows = ScoredRows(
             source=title,
@@ -211,6 +213,7 @@ class RowSelection:
             times=times,
             counts_days=counts_days,
             groups=groups if groups.any() else None,
+            repeats=repeats,
             segments=segments,
             left_out=self._left_out,
             notes=tuple(dict.fromkeys(self.notes)),
@@ -303,20 +306,33 @@ class RowSelection:
         self.notes.append(f"The rows or the candidate lack the segment column {name!r}.")
         return np.full(self.kept.sum(), "", dtype=object)
 
-    def _find_groups(self, models: Sequence[ModelRows], inputs: Hashes) -> Hashes:
-        known = self._list_keys(models)
-        groups = np.zeros_like(inputs)
+    def _identify_rows(self, models: Sequence[ModelRows], inputs: Hashes) -> Hashes:
+        """Return keys that are equal for copies of a row, or 0 if copies cannot be recognized."""
         timed = [one.matcher.record.timed_repeats for one in models if not self.is_traffic]
         if any(map(_has_many_inputs, models)) or _is_multiplied(inputs):
-            groups = inputs
-        elif self.times is not None and any(x is not None and x <= MAX_REPEATS for x in timed):
-            groups = mix_hashes(inputs, self.times[self.kept].view(np.uint64))
-        elif not any(keys.any() for keys in known) and find_repeated(inputs).any():
+            return inputs
+        if self.times is not None and any(x is not None and x <= MAX_REPEATS for x in timed):
+            return mix_hashes(inputs, self.times[self.kept].view(np.uint64))
+        if not any(keys.any() for keys in self._list_keys(models)) and find_repeated(inputs).any():
             self.notes.append(
                 "Rows with equal inputs count as independent, because the models have few distinct"
                 " inputs. Set `entity` in the project file to recognize copies."
             )
-        for keys in known:
+        return np.zeros_like(inputs)
+
+    def _count_repeats(self, keys: Hashes, labels: Labels) -> float:
+        """Return `ScoredRows.repeats`. Rows with different labels are no copies."""
+        is_labelled = labels.known[self.kept]
+        is_shared = is_labelled & (keys > 0) & find_repeated(keys)
+        shared = {"key": keys[is_shared], "label": labels.values[self.kept][is_shared]}  # noqa: PD011 - not pandas
+        rows, copies = int(is_labelled.sum()), int(pd.DataFrame(shared).duplicated().sum())
+        if (repeats := rows / max(rows - copies, 1)) < FEW_REPEATS:
+            return 0.0
+        self.notes.append(f"{copies:,} of the {rows:,} labelled rows are copies, which count once.")
+        return round(repeats, 2)
+
+    def _find_groups(self, models: Sequence[ModelRows], groups: Hashes) -> Hashes:
+        for keys in self._list_keys(models):
             groups = np.where((keys > 0) & find_repeated(keys), keys, groups)
         return np.where(find_repeated(groups), groups, np.uint64(0))
 

@@ -175,8 +175,8 @@ class Tally:
     ranking_loss: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """In a shadow, whose ranks are approximate: the exact loss of ROC AUC on its latest pairs."""
     repeats: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
-    """How many labelled pairs of a shadow are worth one, because they are copies. A window without
-    this number keeps the earlier one."""
+    """How many labelled pairs are worth one, because they are copies. A window without this number
+    keeps the earlier one."""
     weighted: Annotated[tuple[int, int], Field(exclude_if=lambda one: not any(one))] = (0, 0)
     """For a weighted metric in a shadow: how many pairs have a valid weight, and how many none."""
     unweighted: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0, 0)

@@ -60,6 +60,8 @@ class PairTable:
     segments: Mapping[str, Values] = field(default_factory=dict)
     weights: FloatArray | None = None
     """The values of the objective's weight column."""
+    repeats: float = 0.0
+    """See `Tally.repeats`."""
 
     def tally(self, metric: str, query: TallyQuery, columns: Collection[str] = ()) -> Tally:
         """Return the sums of one metric, overall and for the segments of these columns.
@@ -106,6 +108,7 @@ class PairTable:
             now=_MUCH_LATER,
             newest=int(layout.cells.cohorts[-1]) * table.SHORTEST_COHORT_SECONDS,
             extent=layout.extent,
+            repeats=self.repeats,
         )
         return [
             one.to_tally(

@@ -187,6 +187,13 @@ def test_copies_of_a_row_form_a_group(plain):
     assert (np.count_nonzero(groups), list(groups[:3])) == (6, list(groups[-3:]))
 
 
+def test_many_copies_are_counted_for_the_gates(plain):
+    found = score(plain, pd.concat([NEW[:30]] * 4))
+    assert found.build_table(found.stable).repeats == 4
+    assert "90 of the 120 labelled rows are copies, which count once." in found.notes
+    assert score(plain, pd.concat([NEW, NEW[:3]])).repeats == 0
+
+
 def test_an_anchor_that_does_not_load_is_reported(plain, tmp_path):
     broken = copy_without(plain, tmp_path / "package")
     for name in ("model.pkl", "model.onnx"):

@@ -15,6 +15,7 @@ from sluice_core.types import ColumnCounts, LabelSums, SegmentCounts
 
 from sluice_judge.error_gain import Gain
 from sluice_judge.hypothesis import GateHypotheses
+from sluice_judge.pairs import table
 from sluice_judge.pairs.clusters import estimate_design_effect
 from sluice_judge.pairs.measure import Sample
 from sluice_judge.pairs.recall import FOUND_SHARE, HALF, SLACK
@@ -22,6 +23,7 @@ from sluice_judge.pairs.review_sums import ALL, CLASSES, COLUMN, PLAIN, USERS
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.selection import MIN_OUTCOMES
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
+from sluice_judge.pairs.unit_limits import FEWEST_DISTINCT
 from sluice_judge.pairs.units import Unit, Units
 
 CAUTIOUS, HOPEFUL = 1.645, -1.645
@@ -53,6 +55,10 @@ class ScaledSample:
         self._only_class, self._checks_plain = review.only_class, usable.checks_plain
         self.pairs, deciding = review.census.get(ALL, {}).get(ALL, (0.0, 0.0))
         self.deciding = self.pairs if rows is ReviewRows.RANDOM else deciding
+        self._copies = max(usable.tally.repeats - 1, 0) / (
+            float(usable.total[table.LABELLED]) or self.pairs or 1
+        )
+        """How many copies a row has among the other pairs, for each of them."""
         self.drawn = review.samples.get(rows, ReviewedSample(known=_NOTHING))
         if is_label_free:
             bounds = tuple(_assume_wrong(review.census, model) for model in (1, 0))
@@ -75,8 +81,18 @@ class ScaledSample:
             else None,
             rows=count + others,
             classes={name: np.array(classes[name]) for name in sorted(classes) if self._has(name)},
-            design_effect=max(self.drawn.design_effect, 1 + share * (self._count_repeats() - 1)),
+            design_effect=max(
+                self.drawn.design_effect,
+                1 + share * (self._count_repeats() - 1),
+                1 + self._copies * (count + others),
+            ),
         )
+
+    @property
+    def lacks_distinct(self) -> bool:
+        """Whether the pairs are copies of too few rows for any proof of safety."""
+        least = min(self.test.min_samples, FEWEST_DISTINCT)
+        return self._copies > 0 and self.pairs < least * (1 + self._copies * self.pairs)
 
     def count_column(self, sums: Sums, column: str) -> ColumnCounts:
         """Return the scaled segments of a column; see `UsableTally.count_column`."""

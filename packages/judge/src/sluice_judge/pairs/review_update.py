@@ -185,7 +185,8 @@ def _decide(
     )
     is_safe = is_proven and not any(map(blocks_safety, after.segments))
     is_safe = is_safe or _stays_safe(sample, before, after)
-    if ordinary.samples >= after.samples and ordinary.paired.loss > test.margin:
+    is_contradicted = ordinary.samples >= after.samples and ordinary.paired.loss > test.margin
+    if is_contradicted or sample.lacks_distinct:
         is_proven = is_safe = False
     verdict = Verdict.SAFE if is_safe else Verdict.INCONCLUSIVE
     return replace(after, verdict=verdict, overall_safe=is_proven and not is_safe)

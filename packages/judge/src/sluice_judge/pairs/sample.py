@@ -135,7 +135,9 @@ class UsableTally:
             return replace(self.sample, units=units, design_effect=effect)
         if Unit.DAY in units.losses and not self.measure.subtracts_values:
             units = replace(units, periods=self.timeline.losses)
-        return replace(self.sample, units=units, design_effect=1.0, values_effect=1.0)
+        # Copies on which the models agree add no variance, so their groups do not discount them.
+        rest = max(self.tally.repeats / units.effect, 1.0)
+        return replace(self.sample, units=units, design_effect=rest, values_effect=rest)
 
     def _estimate_effects(self, test: GateHypotheses) -> tuple[float, float]:
         """Return the design effects of the losses and of the values, in all cohorts."""

@@ -21,7 +21,7 @@ from sluice_judge.segments import find_suspected_segment, get_overall_test
 _WITHHELD = 0.75
 """Evidence of harm that is withheld stays at this share of its threshold, which holds steps."""
 _UNUSUAL_UNITS = 2
-_FEWEST_DISTINCT = 100
+FEWEST_DISTINCT = 100
 _OVERWHELMING = 50.0
 """A table needs no `minSamples` if it has this many times the evidence that Safe needs."""
 
@@ -96,7 +96,7 @@ def _doubt_harm(test: GateHypotheses, usable: UsableTally, proof: Proof) -> Proo
 
 def find_min_samples(test: GateHypotheses, usable: UsableTally, e_safe: float) -> int:
     """Return the samples that Safe needs. A table has no good start to guard against."""
-    distinct = min(test.min_samples, _FEWEST_DISTINCT) * usable.tally.repeats
+    distinct = min(test.min_samples, FEWEST_DISTINCT) * usable.tally.repeats
     return max(_find_min_rows(test, usable, e_safe), round(distinct))
 
 

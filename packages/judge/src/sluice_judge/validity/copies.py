@@ -16,7 +16,7 @@ _MIN_COPIED: Final = 5
 _MAX_LABEL_SHARE: Final = 2 / 3
 """Rows often share a more frequent label, such as an amount of 0, by chance."""
 _UNLIKELY: Final = 0.01
-_FEW_REPEATS: Final = 1.5
+FEW_REPEATS: Final = 1.5
 """Retries and coincidences cause up to this many rows for each distinct one."""
 
 
@@ -36,7 +36,7 @@ def find_copies(table: PairTable) -> BoolArray | None:
 def count_distinct(models: Sequence[LabelledRows]) -> int:
     """Return how many independent rows the models' common rows are worth, or 0 if few repeat."""
     repeats = _count_repeats(models)
-    return round(len(models[0].labels) / repeats) if repeats >= _FEW_REPEATS else 0
+    return round(len(models[0].labels) / repeats) if repeats >= FEW_REPEATS else 0
 
 
 def _count_repeats(models: Sequence[LabelledRows]) -> float:
