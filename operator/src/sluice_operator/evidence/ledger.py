@@ -634,7 +634,7 @@ class LedgerEvidence:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
         self._pairing, self._clock = PairingChecks(clock), clock
-        self._checks: dict[str, LabelChecks] = {}
+        self._checks: dict[str, dict[bool, LabelChecks]] = {}
         self._coverage: dict[str, _Shadow] = {}
         self._ledger: Ledger | None = None
         self._tagged: dict[str, tuple[str, ...]] = {}
@@ -728,7 +728,7 @@ class LedgerEvidence:
             if gap := self._find_class_gap(self._ledger, name, question, window):
                 return question.no_data(gap)
             if question.objective and not window.error:
-                checks = self._find_checks(name, question.rollout)
+                checks = self._find_checks(name, question)
                 window = checks.explain(self._ledger, name, question, window, pairs)
             return self._pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
@@ -737,10 +737,12 @@ class LedgerEvidence:
             self.close()
             return question.no_data(str(error), away=True)
 
-    def _find_checks(self, name: str, rollout: str) -> LabelChecks:
-        if name not in self._checks or self._checks[name].rollout != rollout:
-            self._checks[name] = LabelChecks(rollout, self._clock)
-        return self._checks[name]
+    def _find_checks(self, name: str, gate: GateQuery) -> LabelChecks:
+        """The scoring after a promotion has its own checks, because it outlasts later attempts."""
+        known, is_scoring = self._checks.setdefault(name, {}), gate.mirrors_stable
+        if is_scoring not in known or known[is_scoring].rollout != gate.rollout:
+            known[is_scoring] = LabelChecks(gate.rollout, self._clock)
+        return known[is_scoring]
 
     def _find_class_gap(self, ledger: Ledger, name: str, gate: GateQuery, window: Window) -> str:
         """Check the rows that were mirrored. A gate's cursor never passes a gap that was found."""

@@ -95,7 +95,7 @@ def build_queries(
             copies=copies if gate.name == checking else None,
             is_mirrored=gate.name != checking or bool(status.mirror),
             checks_stable=choose_stable_check(spec, status, gate),
-            objective=_get_objective(gate, status) if needs_checks(status, gate) else None,
+            objective=get_objective(gate, status) if needs_checks(status, gate) else None,
             review=reviews.get(gate.name),
             only_class=None if can_tally(gate) else gate.positive,
             positive=status.objective.positive if status.objective else None,
@@ -116,10 +116,11 @@ def build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
     if not is_required and (objective is None or evidence.samples or evidence.pairs.unlabelled):
         return None
     matches_flags = status.has_accepted(gate.name, Concern.FLAGS_MOVED)
-    return build_gate_query(gate, _get_objective(gate, status), matches_flags=matches_flags)
+    return build_gate_query(gate, get_objective(gate, status), matches_flags=matches_flags)
 
 
-def _get_objective(gate: Gate, status: Status) -> ModelObjective:
+def get_objective(gate: Gate, status: Status) -> ModelObjective:
+    """Return the model's objective, or else the one that the gate's metric implies."""
     is_numeric = gate.metric in {*REGRESSION_METRICS, Metric.PREDICTED_TOTAL}
     return status.objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
 

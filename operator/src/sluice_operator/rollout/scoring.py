@@ -15,7 +15,7 @@ from sluice_core.text import format_count
 from sluice_core.types import GateQuery, Observation, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses
-from sluice_judge.pair_evidence import Concern
+from sluice_judge.pair_evidence import READING_CONCERNS, Concern
 from sluice_judge.pairs import table
 from sluice_judge.pairs.assessment import format_loss
 from sluice_judge.pairs.measures import MEASURES
@@ -25,8 +25,9 @@ from sluice_judge.pairs.unit_keys import DAY_SECONDS
 from sluice_judge.update import problem_of
 from sluice_judge.verdict import summarize
 
+from sluice_operator.rollout.doubts import BOTH, is_confirmation
 from sluice_operator.rollout.gates import find_enforced_gates
-from sluice_operator.rollout.queries import build_queries
+from sluice_operator.rollout.queries import build_queries, get_objective
 from sluice_operator.rollout.status import FollowedGate, GateState, Scoring, Status
 
 PERIOD = timedelta(days=YEAR_DAYS)
@@ -96,8 +97,8 @@ def follow_spec(spec: Spec, status: Status) -> Status:
     gates = {}
     for gate in find_enforced_gates(spec):
         if gate.name in queries and _can_prove_harm(gate, status):
-            query, test = _build_query(queries[gate.name], since), build_hypotheses(gate)
-            old = known.get(gate.name)
+            query = _build_query(gate, status, queries[gate.name], since)
+            old, test = known.get(gate.name), build_hypotheses(gate)
             is_same = old and (old.state.test, old.query.tally) == (test, query.tally)
             state = old.state if old and is_same else GateState(test=test)
             gates[gate.name] = FollowedGate(query=query, state=state)
@@ -109,7 +110,7 @@ def _can_prove_harm(gate: Gate, status: Status) -> bool:
     return MEASURES[gate.metric].needs_labels and not is_excluded
 
 
-def _build_query(shadow: GateQuery, since: int | None) -> GateQuery:
+def _build_query(gate: Gate, status: Status, shadow: GateQuery, since: int | None) -> GateQuery:
     return GateQuery(
         gate=PREFIX + shadow.gate,
         metric=shadow.metric,
@@ -121,6 +122,8 @@ def _build_query(shadow: GateQuery, since: int | None) -> GateQuery:
         tally=shadow.tally,
         since=since,
         mirrors_stable=True,
+        checks_stable="" if any(map(is_confirmation, status.accepted)) else BOTH,
+        objective=get_objective(gate, status),
     )
 
 
@@ -129,7 +132,11 @@ def _add_window(gate: FollowedGate, window: Window | None, seen: Observation) ->
     if window is None or window.tally is None or problem_of(old.test, window):
         return gate
     evidence = update_served(old.test, old.evidence, window.tally, seen.rules)
-    return replace(gate, state=GateState(test=old.test, evidence=evidence, cursor=window.cursor))
+    doubt = Concern(window.doubt) if window.doubt in READING_CONCERNS else None
+    if doubt and old.evidence.verdict is not Verdict.HARM:  # corrected labels may refute the harm
+        evidence = replace(evidence, verdict=Verdict.INCONCLUSIVE)
+    state = GateState(test=old.test, evidence=evidence, cursor=window.cursor, doubt=doubt)
+    return replace(gate, state=state)
 
 
 def _has_news(old: GateState, new: GateState) -> bool:
@@ -142,6 +149,7 @@ def _has_news(old: GateState, new: GateState) -> bool:
         is_due
         or rows >= _MOST_UNSAVED
         or after.tally.is_partial
+        or new.doubt is not old.doubt
         or new.evidence.samples > _NOTABLE_GROWTH * old.evidence.samples
         or Verdict.HARM in {new.evidence.verdict} - {old.evidence.verdict}
     )

@@ -47,6 +47,8 @@ def _plan_scoring(spec: Spec, status: Status, seen: Observation) -> tuple[Status
     errors = [one.error for one in seen.windows if one.gate.startswith(PREFIX)]
     if errors and all(errors):  # the first text stays, because each change would be a write
         problem = (scoring.mirror and scoring.problem) or f"labels cannot be read: {errors[0]}"
+    elif doubt := next(filter(None, (one.state.doubt for one in scoring.gates.values())), None):
+        problem = f"the labels fit neither model ({doubt}), so they prove no harm; correct them"
     percent = (spec.rollback.scoring and spec.rollback.scoring.percent) or scoring.default_percent
     running = replace(scoring, mirror=percent, unready_since=None, problem=format_message(problem))
     return set_scoring(status, running), target

@@ -257,11 +257,7 @@ def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, wor
         view = build_view(laptop.home.rollouts.find(NAME))
         return dict(list_notes(view))["scoring"]["message"]
 
-    start(laptop, ACCURACY | {"minSamples": 100})
-    predict(ledger, pairs := binary())
-    label(ledger, pairs.labels)
-    laptop.until(Phase.HEALTHY).run(3)
-    world.clock.turn(60)
+    pairs = promote(laptop, ledger, world)
     predict(ledger, pairs, rows := range(ROWS, 2 * ROWS), mirrored=False)
     label(ledger, pairs.labels, rows)
     laptop.pass_time(timedelta(minutes=10))
@@ -275,6 +271,55 @@ def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, wor
     label(ledger, pairs.labels, rows)
     assert laptop.run(6).until(Phase.ROLLED_BACK).status.stable.name == STABLE
     assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
+
+
+def promote(laptop, ledger, world):
+    start(laptop, ACCURACY | {"minSamples": 100})
+    predict(ledger, pairs := binary())
+    label(ledger, pairs.labels)
+    laptop.until(Phase.HEALTHY).run(3)
+    world.clock.turn(60)
+    return pairs
+
+
+def read_later_labels(laptop):
+    laptop.pass_time(timedelta(minutes=10))
+    return laptop.run(6).status
+
+
+def test_copies_of_unlucky_rows_undo_no_promotion(laptop, ledger, world):
+    pairs, rows = promote(laptop, ledger, world), range(ROWS, 2 * ROWS)
+    places = np.arange(2 * ROWS) % 30
+    labels = pairs.labels[places]
+    unlucky = np.where(places < 5, np.where(labels == "1", "0", "1"), labels)
+    outputs = {
+        "predictions": np.stack((labels, unlucky)),
+        "confidences": pairs.confidences[:, places],
+    }
+    predict(ledger, replace(pairs, **outputs), rows, mirrored=False)
+    label(ledger, labels, rows)
+    status = read_later_labels(laptop)
+    assert (status.phase, status.stable.name) == (Phase.HEALTHY, CANDIDATE)
+    assert status.scoring.labels == ROWS
+
+
+@pytest.mark.parametrize(("flipped", "stable"), [(0, CANDIDATE), (1, STABLE)])
+def test_labels_that_fit_neither_model_undo_no_promotion(laptop, ledger, world, flipped, stable):
+    """One model is wrong on a fifth of the rows, and the labels are at first sent upside down."""
+    pairs, rows = promote(laptop, ledger, world), range(ROWS, 2 * ROWS)
+    inverted, predictions = np.where(pairs.labels == "1", "0", "1"), pairs.predictions.copy()
+    predictions[flipped, ::5] = inverted[::5]
+    predict(ledger, replace(pairs, predictions=predictions), rows, mirrored=False)
+    label(ledger, inverted, rows)
+    status = read_later_labels(laptop)
+    assert (status.phase, status.stable.name) == (Phase.HEALTHY, CANDIDATE)
+    assert "fit neither model (UnrelatedLabels)" in status.scoring.problem
+    laptop.restart()
+    label(ledger, pairs.labels, rows)
+    assert read_later_labels(laptop).scoring.problem == ""
+    world.clock.turn(HOUR)  # corrected labels count once no further corrections are expected
+    read_later_labels(laptop)
+    assert laptop.run(20).status.stable.name == stable
 
 
 def test_weights_are_read_from_the_previous_model_after_a_promotion(ledger):
