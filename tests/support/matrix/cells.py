@@ -27,14 +27,14 @@ infinite_labels      number    harm      harm      harm      number   harm      
 rare_amounts         harm      harm      harm      waits     waits    waits     waits     waits     waits
 heavy_tails          outlier   outlier   outlier   outlier   waits    waits     outlier   outlier   !tails
 float32_scores       safe      !float32  !float32  !float32  !float32 safe      !float32  !float32  !float32
-repeated_rows        copies    copies    !copies   !copies   waits    !copies   !copies   !copies   !copies
+repeated_rows        copies    copies    copies    copies    waits    copies    copies    copies    !copies
 few_labels           waits     waits     waits     waits     coverage waits     waits     waits     waits
 unlabelled_days      gap       !gap      gap       gap       waits    gap       gap       gap       drift
 few_days             days      days      days      days      waits    days      days      days      -future
 time_zones           days      days      days      -zone     -zone    -zone     -zone     -zone     -zone
 selective_labels     biased    waits     biased    biased    coverage biased    biased    biased    biased
 only_positives       one-class one-class one-class one-class coverage one-class one-class one-class one-class
-candidate_fails      failed    failed    failed    harm      !failed  harm      failed    harm      -output
+candidate_fails      failed    failed    failed    harm      harm     harm      failed    harm      -output
 heavy_rows_lost      harm      harm      harm      waits     !weight  -weight   waits     waits     !weight
 missing_weights      weight    weight    weight    weight    !weight  -weight   weight    weight    !weight
 rare_class_lost      waits     waits     waits     waits     waits    waits     waits     waits     harm
@@ -69,8 +69,7 @@ IMPOSSIBLE = {
     "-weight": "A deployment in log-only mode cannot declare a weight",
 }
 KNOWN_FAULTS = {
-    "!copies": "Copies count as rows where the models agree, and as labels in the monitor",
-    "!failed": "A step that waits only for quality passes before the error guardrail decides",
+    "!copies": "The monitor counts copies of a row as labels",
     "!float32": "A package compares a float32 score with its threshold as a float64",
     "!gap": "Training drops the rows without a label before it compares the models",
     "!tails": "The monitor limits large errors, and calls the rest of the loss noise",

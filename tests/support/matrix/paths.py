@@ -55,7 +55,7 @@ from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.formats import Decoder
 
-from support.matrix.site import NAME, Site, list_records
+from support.matrix.site import NAME, PER_SECOND, Site, list_records
 from support.matrix.tasks import MODELS, Task, evaluate_model
 from support.matrix.troubles import START
 
@@ -218,6 +218,8 @@ def canary(run: Run) -> str:
         sides = np.random.default_rng(0).integers(2, size=len(rows))
         for side, revision in enumerate(revisions):
             run.site.serve(revision, rows[sides == side])
+        if rows.new.isna().any():  # the simulated router must count as many requests as the ledger
+            run.site.run(*[10] * (len(rows) // (10 * PER_SECOND)))
     run.submit_series()
     return run.finish_rollout()
 

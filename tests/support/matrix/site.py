@@ -33,7 +33,7 @@ from sluice_serving.predictor import Predictions, build_target, predict_columns
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels, SpoolWriter
 from sluice_serving.settings import RuntimeSettings
 
-NAME = "rows"
+NAME, PER_SECOND = "rows", 20
 
 
 class Site:
@@ -42,7 +42,8 @@ class Site:
     def __init__(self, folder: Path, packages: Sequence[ModelPackage]) -> None:
         self.packages, self.home = packages, Home(root=folder)
         self.world = World(
-            traffic=Traffic(per_second=20), now=pd.Timestamp.now("UTC").normalize().to_pydatetime()
+            traffic=Traffic(per_second=PER_SECOND),
+            now=pd.Timestamp.now("UTC").normalize().to_pydatetime(),
         )
         self.world.behaviours = {
             one.folder.as_uri(): Behaviour(startup=timedelta(0)) for one in packages
