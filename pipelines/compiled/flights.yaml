@@ -13,6 +13,11 @@ components:
     executorLabel: exec-evaluate
     inputDefinitions:
       artifacts:
+        clean:
+          artifactType:
+            schemaTitle: system.Dataset
+            schemaVersion: 0.0.1
+          isOptional: true
         holdout:
           artifactType:
             schemaTitle: system.Dataset
@@ -34,6 +39,10 @@ components:
           parameterType: STRING
         demands:
           parameterType: STRUCT
+        split:
+          defaultValue: ''
+          isOptional: true
+          parameterType: STRING
         title:
           parameterType: STRING
     outputDefinitions:
@@ -933,20 +942,23 @@ deploymentSpec:
           \ str,\n    title: str,\n    evaluation: Output[Artifact],\n    metrics:\
           \ Output[Metrics],\n    classification: Output[ClassificationMetrics],\n\
           \    report: Output[HTML],\n    verdict: Output[Markdown],\n    base: str\
-          \ = \"\",\n) -> bool:\n    \"\"\"Evaluate the model on the hold-out, and\
-          \ return whether it is accepted.\"\"\"\n    from sluice_components.evaluate.show\
+          \ = \"\",\n    clean: Input[Dataset] | None = None,\n    split: str = \"\
+          \",\n) -> bool:\n    \"\"\"Evaluate the model on the hold-out, and return\
+          \ whether it is accepted.\"\"\"\n    import json\n\n    from sluice_components.evaluate.show\
           \ import show_metrics, show_plots, summarize\n    from sluice_components.evaluate.stage\
           \ import evaluate_plain\n    from sluice_components.parameter import read_metadata\n\
           \n    paths = {\n        \"model\": model.path,\n        \"train\": train.path,\n\
           \        \"holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n\
           \        \"report\": report.path,\n        \"verdict\": verdict.path,\n\
-          \    }\n    facts = read_metadata(model)\n    digest, interval = facts[\"\
-          training_digest\"], facts.get(\"interval\")\n    search, selection = facts.get(\"\
-          search\"), facts.get(\"selection\")\n    tuned = facts.get(\"threshold\"\
-          )\n    found = evaluate_plain(\n        paths, demands, digest, champion,\
-          \ title, interval, search, selection, base, tuned\n    )\n    show_metrics(found,\
-          \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
-          \    return bool(found.accepted)\n\n"
+          \        \"clean\": clean.path if clean else \"\",\n    }\n    facts = read_metadata(model)\n\
+          \    digest, interval = facts[\"training_digest\"], facts.get(\"interval\"\
+          )\n    search, selection = facts.get(\"search\"), facts.get(\"selection\"\
+          )\n    tuned = facts.get(\"threshold\")\n    plan = json.loads(split) if\
+          \ split else None\n    found = evaluate_plain(\n        paths, demands,\
+          \ digest, champion, title, interval, search, selection, base, tuned, plan\n\
+          \    )\n    show_metrics(found, metrics)\n    show_plots(found, classification)\n\
+          \    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
+          \n"
         env:
         - name: HOME
           value: /tmp

@@ -10,7 +10,7 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from sluice_components.cell_hashes import Hashes, RowHasher
-from sluice_components.table.local_times import find_offsets
+from sluice_components.table.local_times import OFFSETS_KEY, find_offsets
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,21 +34,17 @@ class RowUnits:
             None if self.weights is None else self.weights[rows],
         )
 
-    def to_local(
-        self, timezone: str | None, cells: pa.ChunkedArray | None = None, offset: float = 0.0
-    ) -> "RowUnits":
+    def to_local(self, timezone: str | None, cells: pa.ChunkedArray | None = None) -> "RowUnits":
         """Return the units in local time, so that the judge's days begin at local midnight.
 
         Args:
             timezone: The source's zone.
             cells: The time column as it was written, whose own zone or offsets take precedence.
-            offset: The seconds that apply without a zone, if the cells are no longer available.
         """
         if self.times is None:
             return self
         cells = pa.chunked_array([], pa.null()) if cells is None else cells
-        offsets = find_offsets(cells, self.times, timezone) + (0.0 if timezone else offset)
-        return replace(self, times=self.times + offsets)
+        return replace(self, times=self.times + find_offsets(cells, self.times, timezone))
 
 
 def read_units(frame: pd.DataFrame, time: str | None, group: Sequence[str]) -> RowUnits:
@@ -59,3 +55,10 @@ def read_units(frame: pd.DataFrame, time: str | None, group: Sequence[str]) -> R
     if group and all(name in frame for name in group):
         groups = RowHasher.from_frame(frame[list(group)]).hash_keys(group)
     return RowUnits(times, groups)
+
+
+def localize(units: RowUnits, frame: pd.DataFrame, time: str | None, zone: str | None) -> RowUnits:
+    """Return an ingested table's units in the source's zone, or else at its cells' offset."""
+    if zone or units.times is None:
+        return units.to_local(zone)
+    return replace(units, times=units.times + frame.attrs.get(OFFSETS_KEY, {}).get(time, 0.0))

@@ -4,6 +4,7 @@ The project's sections are constants in the compiled pipeline, so the YAML file 
 describes what it does. Only locations, the commit and the trainer are parameters.
 """
 
+import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, NamedTuple
@@ -134,7 +135,7 @@ class _GraphBuilder(TaskList):
         ingested, validated, parts = self._prepare_data()
         rows, holdout = self._add_reviews(parts), parts["holdout"]
         model = self._train(rows)
-        evaluated = self._evaluate(model, rows, holdout)
+        evaluated = self._evaluate(model, rows, holdout, validated["clean"])
         final_model, final_rows = self._refit(model, validated["clean"], rows)
         contents = {
             "model": final_model,
@@ -237,7 +238,9 @@ class _GraphBuilder(TaskList):
             found = {f"found_{n}": task["found"] for n, task in enumerate(tasks, 1)}
         return found
 
-    def _evaluate(self, model: TaskOutput, rows: TaskOutput, holdout: TaskOutput) -> Task:
+    def _evaluate(
+        self, model: TaskOutput, rows: TaskOutput, holdout: TaskOutput, clean: TaskOutput
+    ) -> Task:
         arguments = {
             "model": model,
             "train": rows,
@@ -248,6 +251,8 @@ class _GraphBuilder(TaskList):
         }
         # The champion may have feature views even if this project has none.
         base = {} if self._project.champion is None else {"base": self._given.base}
+        if base and self._project.time:  # the comparison also reads the days without labels
+            arguments |= {"clean": clean, "split": json.dumps(self._arguments.plan)}
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:

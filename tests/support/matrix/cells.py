@@ -29,7 +29,7 @@ heavy_tails          outlier   outlier   outlier   outlier   waits    waits     
 float32_scores       safe      !float32  !float32  !float32  !float32 safe      !float32  !float32  !float32
 repeated_rows        copies    copies    copies    copies    waits    copies    copies    copies    !copies
 few_labels           waits     waits     waits     waits     coverage waits     waits     waits     waits
-unlabelled_days      gap       !gap      gap       gap       waits    gap       gap       gap       drift
+unlabelled_days      gap       gap       gap       gap       waits    gap       gap       gap       drift
 few_days             days      days      days      days      waits    days      days      days      -future
 time_zones           days      days      days      -zone     -zone    -zone     -zone     -zone     -zone
 selective_labels     biased    waits     biased    biased    coverage biased    biased    biased    biased
@@ -71,7 +71,6 @@ IMPOSSIBLE = {
 KNOWN_FAULTS = {
     "!copies": "The monitor counts copies of a row as labels",
     "!float32": "A package compares a float32 score with its threshold as a float64",
-    "!gap": "Training drops the rows without a label before it compares the models",
     "!tails": "The monitor limits large errors, and calls the rest of the loss noise",
     "!weight": "Relative gates and the monitor ignore the weight of the objective",
 }

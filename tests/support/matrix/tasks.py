@@ -144,7 +144,9 @@ def evaluate_model(
     split_plain(paths["clean"], arguments.plan, paths["train"], paths["holdout"])
     Path(paths["model"]).write_bytes(pickle.dumps(model))
     trained_on = read_labelled_rows(paths["train"]).digest
-    return evaluate_plain(paths, arguments.demands, trained_on, champion, project.name)
+    return evaluate_plain(
+        paths, arguments.demands, trained_on, champion, project.name, split=arguments.plan
+    )
 
 
 @cache

@@ -62,6 +62,7 @@ def run_stages(
         facts.get("interval"),
         selection=facts.get("selection"),
         tuned=facts.get("threshold"),
+        split=arguments.plan,
     )
     if project.refit:
         paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}

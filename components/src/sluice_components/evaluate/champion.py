@@ -42,7 +42,7 @@ from sluice_components.errors import DataError, StoreUnavailableError
 from sluice_components.evaluate.champion_views import OwnViews, replace_features
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.gross_faults import Pair, find_gross_faults
-from sluice_components.evaluate.judging import judge_pair
+from sluice_components.evaluate.judging import check_unlabelled, judge_pair
 from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
 from sluice_components.holdout_predictions import (
@@ -141,6 +141,8 @@ class Challenger:
     """The columns that hold masks or pseudonyms."""
     objective: Objective | None = None
     units: RowUnits = field(default_factory=RowUnits)
+    unlabelled: pd.DataFrame | None = None
+    """The rows on days without any label."""
 
     def predict(
         self, classes: Sequence[str], champion: ChampionModel | None = None
@@ -223,8 +225,9 @@ def _try_comparison(
             champion = replace(champion, own_features=views.compute(keys))
         seen = _find_seen(opened, rule, challenger, champion)
         challenger = _add_weights(challenger, opened)
-        pair, units, basis = _predict_fairly(challenger, champion, seen)
+        champion, pair, units, basis = _predict_fairly(challenger, champion, seen)
         judged = _judge_objective(opened, replace(challenger, units=units), pair, rule.gate_margin)
+        judged = _check_unlabelled(judged, pair, challenger, champion)
         if rule.metric:
             is_binding = _is_harm_binding(opened, challenger)
             found = _add_verdict(
@@ -388,20 +391,38 @@ def _find_seen(
 
 def _predict_fairly(
     challenger: Challenger, champion: ChampionModel, seen: NDArray[np.bool_]
-) -> tuple[Pair, RowUnits, str | None]:
-    """Return out-of-sample predictions of both models, and how they were obtained.
+) -> tuple[ChampionModel, Pair, RowUnits, str | None]:
+    """Return the champion's fit, both out-of-sample predictions, and how they were obtained.
 
     In a time series, a champion that has seen part of the hold-out also has more recent data than
     the evaluated fit, so even the rows after that part would favour it.
     """
     history = challenger.history
     if history is None or not seen.any():
-        return _predict_both(challenger, champion), challenger.units, None
+        return champion, _predict_both(challenger, champion), challenger.units, None
     if not history.has_time and (~seen).mean() >= MIN_NEW_SHARE:
         ours, theirs = _predict_both(challenger, champion)
         basis = f"on the {(~seen).sum():,} hold-out rows that are new to the champion"
-        return (ours.at(~seen), theirs.at(~seen)), challenger.units.at(~seen), basis
-    return _predict_both(challenger, _fit_again(champion, history)), challenger.units, _FITTED_AGAIN
+        return champion, (ours.at(~seen), theirs.at(~seen)), challenger.units.at(~seen), basis
+    champion = _fit_again(champion, history)
+    return champion, _predict_both(challenger, champion), challenger.units, _FITTED_AGAIN
+
+
+def _check_unlabelled(
+    judged: Comparison, pair: Pair, challenger: Challenger, champion: ChampionModel
+) -> Comparison:
+    """Keep Safe only if it also applies to the days without any label."""
+    if (rows := challenger.unlabelled) is None or judged.verdict != Verdict.SAFE:
+        return judged
+    inputs = select_inputs(rows, list(challenger.inputs.columns))
+    truth = np.resize(challenger.truth, len(rows))  # only the predictions are compared
+    other = replace(challenger, frame=rows, inputs=inputs, truth=truth, dataset=None)
+    own = champion.views.compute(rows) if champion.views else None
+    try:
+        unlabelled = _predict_both(other, replace(champion, own_features=own))
+    except ValueError:  # such as a new category, which says nothing about the difference
+        return judged
+    return check_unlabelled(judged, pair, unlabelled)
 
 
 def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:

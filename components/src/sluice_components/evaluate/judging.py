@@ -12,6 +12,7 @@ from sluice_judge.compare.judging import compare_table
 from sluice_judge.compare.result import GateResult
 from sluice_judge.outcome import TRADE_OFF
 from sluice_judge.tables import PairTable
+from sluice_judge.validity.flaws import check_gap_outputs
 from sluice_package.holdout_measures import compute_error_losses
 from sluice_package.objective import Objective
 
@@ -75,6 +76,22 @@ def judge_pair(
         **_describe_figure(found.gates[0]),
         losses=() if found.verdict == Verdict.HARM else tuple(findings),
     )
+
+
+def check_unlabelled(judged: Comparison, pair: Pair, unlabelled: Pair) -> Comparison:
+    """Make a result inconclusive if the models differ much more on the days without labels."""
+    known, other = (_build_table(one, RowUnits()) for one in (pair, unlabelled))
+    in_gap = np.repeat((False, True), (pair[0].rows, unlabelled[0].rows))
+    predictions = np.hstack((known.predictions, other.predictions))
+    confidences = np.hstack((known.confidences, other.confidences))
+    if not (flaw := check_gap_outputs(in_gap, (predictions, confidences))):
+        return judged
+    changes = {
+        "standing": ChampionResult.INCONCLUSIVE,
+        "verdict": Verdict.INCONCLUSIVE.value,
+        "reason": f"inconclusive: {flaw.problem}; {flaw.remedy}",
+    }
+    return judged.model_copy(update=changes)
 
 
 def _describe_figure(gate: GateResult) -> dict[str, Any]:

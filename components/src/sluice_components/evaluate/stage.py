@@ -49,6 +49,7 @@ from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.segments import assign_segments, define_segments, measure_segments
 from sluice_components.evaluate.slices import slice_by
 from sluice_components.evaluate.text_memory import remember_texts
+from sluice_components.evaluate.unlabelled_days import read_unlabelled_days
 from sluice_components.evaluation_report import (
     CheckResult,
     CheckState,
@@ -80,9 +81,9 @@ from sluice_components.project.target import StatedObjective
 from sluice_components.registry import Reference, folder_at
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_sample import read_sample
-from sluice_components.row_units import RowUnits, read_units
+from sluice_components.row_units import RowUnits, localize, read_units
+from sluice_components.split.plan import parse_plan
 from sluice_components.step_failure import report_permanent_failure
-from sluice_components.table.local_times import OFFSETS_KEY
 
 Plain = dict[str, Any]
 
@@ -132,6 +133,7 @@ def evaluate(
     holdout: LabelledRows,
     config: EvaluationConfig,
     champion: ChampionPackage | None = None,
+    unlabelled: pd.DataFrame | None = None,
 ) -> Evaluation:
     """Evaluate the model on the hold-out. The result is deterministic.
 
@@ -141,6 +143,7 @@ def evaluate(
         holdout: The rows to evaluate on.
         config: The project's evaluation settings.
         champion: The champion's package, or None if there is no champion.
+        unlabelled: The rows on days without any label, if there are any.
 
     Raises:
         SourceError: The hold-out is empty or lacks a column.
@@ -160,6 +163,7 @@ def evaluate(
         views=config.views,
         timezone=config.timezone,
         replaced=config.replaced,
+        unlabelled=unlabelled,
         history=History(
             train=train.frame,
             target=config.target,
@@ -205,8 +209,7 @@ def evaluate(
     )
     if champion and config.champion:
         judged = {one.column: assign_segments(one, frame) for one in segments[:MAX_SEGMENT_COLUMNS]}
-        offset = frame.attrs.get(OFFSETS_KEY, {}).get(config.time, 0.0)
-        local = units.to_local(config.timezone, offset=offset)
+        local = localize(units, frame, config.time, config.timezone)
         challenger = replace(challenger, units=replace(local, segments=judged))
     compared = compare_with_champion(champion, config.champion, challenger, config.seed)
     if config.champion and not config.champion.metric:
@@ -303,6 +306,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     selection: Plain | None = None,
     base: str = "",
     tuned: Plain | None = None,
+    split: Plain | None = None,
 ) -> Evaluation:
     """Run `evaluate` with plain pipeline arguments, and write its three output files.
 
@@ -318,6 +322,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         selection: The feature selection as packed by `train`, if any.
         base: Where the relative source paths of the champion's feature views start.
         tuned: The automatic threshold as packed by `train`, if any.
+        split: The plan of the split. With it, `paths` also has the input `clean`.
     """
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
     model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
@@ -333,7 +338,11 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     if chosen:
         config = _drop_features(config, chosen.dropped)
     current = _find_champion(champion, base) if champion else None
-    found = evaluate(model, train, holdout, config, current)
+    unlabelled = None
+    if current and split:
+        plan = parse_plan(split)
+        unlabelled = read_unlabelled_days(paths["clean"], plan, holdout.frame, config.timezone)
+    found = evaluate(model, train, holdout, config, current, unlabelled)
     trials = unpack_report(Search, search)
     found = found.model_copy(update={"search": trials, "selection": chosen})
     Path(paths["evaluation"]).write_text(found.model_dump_json(indent=1), encoding="utf-8")

@@ -30,8 +30,12 @@ def evaluate(
     report: Output[HTML],
     verdict: Output[Markdown],
     base: str = "",
+    clean: Input[Dataset] | None = None,
+    split: str = "",
 ) -> bool:
     """Evaluate the model on the hold-out, and return whether it is accepted."""
+    import json
+
     from sluice_components.evaluate.show import show_metrics, show_plots, summarize
     from sluice_components.evaluate.stage import evaluate_plain
     from sluice_components.parameter import read_metadata
@@ -43,13 +47,15 @@ def evaluate(
         "evaluation": evaluation.path,
         "report": report.path,
         "verdict": verdict.path,
+        "clean": clean.path if clean else "",
     }
     facts = read_metadata(model)
     digest, interval = facts["training_digest"], facts.get("interval")
     search, selection = facts.get("search"), facts.get("selection")
     tuned = facts.get("threshold")
+    plan = json.loads(split) if split else None
     found = evaluate_plain(
-        paths, demands, digest, champion, title, interval, search, selection, base, tuned
+        paths, demands, digest, champion, title, interval, search, selection, base, tuned, plan
     )
     show_metrics(found, metrics)
     show_plots(found, classification)

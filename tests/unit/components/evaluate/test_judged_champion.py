@@ -163,3 +163,26 @@ def test_days_begin_at_midnight_by_the_offset_in_the_cells(tmp_path, step, verdi
     old = train(tmp_path / "old", {}, **local)
 
     assert read_evaluation(train(tmp_path, SIMILAR, old, **local)).champion.verdict == verdict
+
+
+@pytest.mark.parametrize(("scale", "verdict"), [(1, "Safe"), (1000, "Inconclusive")])
+def test_unusual_days_without_labels_withhold_safe(tmp_path, scale, verdict):
+    """The new model differs only by a small slope, which shows where the input is large."""
+    is_recent = ROWS.index >= 0.8 * COUNT
+    rows = ROWS.assign(
+        x=np.where(is_recent, scale * X, X),
+        y=(X + np.random.default_rng(1).normal(size=COUNT)),
+        at=pd.date_range("2024-01-01", periods=COUNT, freq="7min"),
+    )
+    rows.loc[is_recent, "y"] = np.nan
+    columns = {"x": "float", "y": "float", "at": "timestamp"}
+    schema = [{"name": name, "type": kind, "nullable": True} for name, kind in columns.items()]
+    old = None
+    for alpha in (30, 1):
+        estimator = {"class": "sklearn.linear_model.Ridge", "parameters": {"alpha": alpha}}
+        sections = {"schema": schema, "time": "at", "estimator": estimator, "champion": {}}
+        old = run_stages(build_project(rows, "y", **sections), rows, tmp_path / str(alpha), old)
+
+    found = read_evaluation(old).champion
+    assert found.verdict == verdict
+    assert ("1,062 rows on days without any label" in found.reason) == (scale > 1)

@@ -1,7 +1,7 @@
 """Lists the reasons why labelled rows prove no safety. Every path to a verdict reads this list."""
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -11,9 +11,10 @@ from sluice_core.text import format_count
 from sluice_core.types import Verdict
 
 from sluice_judge.compare.default_gates import run_default_gates
+from sluice_judge.e_values import BoolArray
 from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.label_gaps import differs_more
-from sluice_judge.pairs.rows import is_comparable
+from sluice_judge.pairs.rows import Values, is_comparable
 from sluice_judge.policy import CLASSIFY, DETECT
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.fit import Misfit, find_misfit, find_placeholder
@@ -98,9 +99,12 @@ def check_labels(models: Sequence[LabelledRows], objective: ModelObjective) -> F
 
 
 def _check_gaps(table: PairTable) -> Flaw | None:
+    return check_gap_outputs(table.all_gaps, (table.predictions, table.confidences))
+
+
+def check_gap_outputs(gaps: BoolArray | None, outputs: Iterable[Values]) -> Flaw | None:
     """Check that the labels apply to the days without any, such as the latest ones."""
-    gaps = table.all_gaps
-    if gaps is None or not differs_more(gaps, (table.predictions, table.confidences), _GAP_FACTOR):
+    if gaps is None or not differs_more(gaps, outputs, _GAP_FACTOR):
         return None
     return Flaw(
         Concern.UNLABELLED_DAYS,
