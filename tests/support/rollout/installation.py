@@ -9,6 +9,7 @@ from sluice_kube.interface import KubernetesApi
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import Home
+from sluice_operator.rollout.acceptance import list_keys
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import format_rollout_id
 from sluice_operator.simulation.world import START, World
@@ -63,11 +64,12 @@ class Installation:
                 task()
 
     def ask(self, verb: ActionVerb) -> None:
-        """Request an action without the keys of holds, as a released client does."""
+        """Request an action. Only `accept` has the keys of holds, because it needs them."""
         status = self.status
         revision = (status.candidate or status.stable).name
         revision = status.rejected[-1] if verb is ActionVerb.RETRY else revision
-        self.rollouts.ask(NAME, verb, revision, "test", "jo")
+        keys = list_keys(status, verb, revision) if verb is ActionVerb.ACCEPT else None
+        self.rollouts.ask(NAME, verb, revision, "test", "jo", holds=keys)
 
     def send_traffic(self, rows: str | None = "better") -> None:
         """Send successful requests, and add labelled pairs during a shadow."""

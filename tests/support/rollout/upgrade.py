@@ -145,4 +145,5 @@ def _check_serves(site: Installation, version: int) -> None:
     status = site.status
     assert status.candidate is None, status.message
     assert status.stable.uri.endswith(str(version))
-    assert site.world.routes == Routes(weights={status.stable.name: 100})
+    scored = {status.undo_target.name: 100} if status.scoring else {}
+    assert site.world.routes == Routes(weights={status.stable.name: 100}, mirror=scored)
