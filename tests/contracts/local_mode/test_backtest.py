@@ -174,6 +174,7 @@ def test_the_monitor_backtests_on_recorded_traffic_and_no_new_label_is_needed(si
     (rollout,) = client.apply(
         body | {"metadata": {"name": "risk"}, "spec": build_policy() | {"model": model}}
     )
+    rollout.retry()  # the previous test has rolled back this version under another name
     eventually(lambda: rollout.status().phase == "Shadowing", within=120)
 
     def is_promoted():

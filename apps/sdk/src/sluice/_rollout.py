@@ -213,7 +213,8 @@ class Rollout:
             verb,
             reason,
             force=force,
-            revision=revision,
+            # An earlier attempt can have the same model under another name than the spec's.
+            revision="" if verb == "Retry" else revision,
             holds=keys,
             findings=named,
         )

@@ -32,11 +32,12 @@ if TYPE_CHECKING:
 
 def choose_revision(status: Status, spec: Spec | None, verb: ActionVerb) -> str:
     """Return the revision that an action would target, or "" if none is running."""
+    from sluice_operator.rollout.rejections import is_rejected
     from sluice_operator.rollout.revision import build_revision
 
     if verb is ActionVerb.RETRY and status.rejected:
-        wanted = build_revision(status.deployment, spec).name if spec else ""
-        return wanted if wanted in status.rejected else status.rejected[-1]
+        wanted = build_revision(status.deployment, spec) if spec else None
+        return wanted.name if wanted and is_rejected(status, wanted) else status.rejected[-1]
     judged = status.judged_revision or status.candidate or status.stable
     # A candidate that is being promoted may be stable by the time that the action is processed.
     is_promoting = status.phase is Phase.PROMOTING and not status.going_back

@@ -24,7 +24,8 @@ def adopt_rejection(spec: Spec, status: Status, seen: Observation) -> RuleResult
         return RuleResult(status=status)
     why = seen.rejection
     if past := _find_attempt(status, wanted):
-        same = f"is the model of attempt {past.number}, {past.revision.uri}, which was rolled back"
+        alias = f" as {past.revision.uri}" * (past.revision.uri != wanted.uri)
+        same = f"was rolled back in attempt {past.number}{alias}"
         why = same if rejects_model(status, past) else ""
     if not why:
         return RuleResult(status=status)
@@ -41,6 +42,12 @@ def describe_rejection(status: Status, wanted: Revision, seen: Observation) -> s
     if seen.rules < PROOF_RULES or is_shown or has_run or wanted.server:
         return message
     return Message(VERSION_REJECTED, f"{wanted.uri} was rolled back", revision=wanted.name)
+
+
+def is_rejected(status: Status, wanted: Revision) -> bool:
+    """Return whether a revision needs Retry, even if the operator has not seen its spec yet."""
+    past = _find_attempt(status, wanted) if _is_new(status, wanted) else None
+    return wanted.name in status.rejected or bool(past and rejects_model(status, past))
 
 
 def needs_lookup(status: Status, wanted: Revision) -> bool:
