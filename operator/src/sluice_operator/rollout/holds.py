@@ -8,8 +8,8 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Any
 
 from sluice_core.api.compatibility import UNCHECKED
-from sluice_core.api.defaults import OPT_OUT, QUALITY_STEP
-from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, Forbids, Hold, HoldKind
+from sluice_core.api.defaults import QUALITY_STEP
+from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, OPT_OUT, Forbids, Hold, HoldKind
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Spec, Step, StrategyType
 from sluice_core.clearance import Effect

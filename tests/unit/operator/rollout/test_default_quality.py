@@ -4,7 +4,8 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.api.defaults import OPT_OUT, apply_defaults
+from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.holds import OPT_OUT
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.simulation.shadow import ShadowRollout

@@ -31,7 +31,6 @@ TYPES_WITH_STEPS = frozenset({StrategyType.CANARY, StrategyType.SHADOW, Strategy
 
 QUALITY_STEP = "quality-verdict"
 """The name of the step that the operator adds to default steps, once it knows the objective."""
-OPT_OUT = "To go without a verdict on quality, set spec.strategy.waitForQuality: false"
 
 SERVER_SLO_ALPHA = 0.001
 """The alpha of that gate where it is added to a server's own steps."""

@@ -12,6 +12,7 @@ from sluice_core.phase import ActionVerb
 MAX_HOLDS = 256
 MAX_POSTPONED = 64
 MAX_HOLD_TEXT = 2048
+OPT_OUT = "To go without a verdict on quality, set spec.strategy.waitForQuality: false"
 HoldKey = Annotated[str, Field(max_length=256)]
 _Word = Annotated[str, Field(max_length=128)]
 _Line = Annotated[str, Field(max_length=512)]

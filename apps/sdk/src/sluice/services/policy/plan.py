@@ -10,8 +10,9 @@ from typing import Any
 
 from sluice_base.text import Text
 from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.defaults import OPT_OUT, QUALITY_STEP
+from sluice_core.api.defaults import QUALITY_STEP
 from sluice_core.api.gate import OnHarm
+from sluice_core.api.holds import OPT_OUT
 from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.scalars import format_duration, format_with_days

@@ -6,8 +6,7 @@ from typing import Final, NamedTuple
 
 from sluice_core.api.approval import APPROVAL_REQUIREMENTS, NO_REJECTION
 from sluice_core.api.backends import BackendType
-from sluice_core.api.defaults import OPT_OUT
-from sluice_core.api.holds import Hold, HoldKind, parse_candidate_holds
+from sluice_core.api.holds import OPT_OUT, Hold, HoldKind, parse_candidate_holds
 from sluice_core.phase import PauseReason
 from sluice_judge.pair_evidence import Concern
 from sluice_kube.resources import Object
