@@ -432,8 +432,8 @@ spec:
                 type: integer
                 minimum: 0
               journal:
-                description: Compressed observations and results of each reconcile pass, used by `sluice
-                  rollout replay`.
+                description: Compressed observations and results of each pass, used by `sluice rollout
+                  replay`.
                 type: string
                 maxLength: 393216
               journalSince:

@@ -250,7 +250,7 @@ class RunStatus(StatusModel):
     omitted: Annotated[int, Field(ge=0)] = 0
     """Number of decisions omitted from the middle to limit the object size."""
     journal: Annotated[str, Field(max_length=MAX_JOURNAL)] = ""
-    """Compressed observations and results of each reconcile pass, used by `sluice rollout replay`."""
+    """Compressed observations and results of each pass, used by `sluice rollout replay`."""
     journal_since: Instant | None = None
     """Time of the journal's first pass."""
     journal_until: Instant | None = None
