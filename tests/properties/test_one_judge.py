@@ -16,7 +16,7 @@ from sluice_components.evaluate.champion import (
     compare_with_champion,
 )
 from sluice_components.project.checks import Champion
-from sluice_judge.compare.judging import compare_table
+from sluice_judge.table_verdict import compare_table
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_operator.rollout.model_interface import ObjectiveInterface
 from sluice_operator.rollout.objective import convert_objective

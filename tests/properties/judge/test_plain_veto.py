@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from sklearn import metrics
 from sluice_core.tally import ModelObjective
-from sluice_judge.compare.judging import compare_table
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 from support.shadow_labels import open_gate
 

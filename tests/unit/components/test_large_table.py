@@ -25,8 +25,8 @@ from sluice_components.reviews.stage import add_reviews
 from sluice_components.row_sample import read_sample
 from sluice_components.row_use import summarize_rows
 from sluice_components.split import parts
-from sluice_components.split.plan import SplitPlan
 from sluice_components.split.sample import allocate, draw_sample
+from sluice_components.split_plan import SplitPlan
 from sluice_components.table import read
 from sluice_components.table.profile import profile_table
 from sluice_package.schema import Column

@@ -12,11 +12,11 @@ from sluice.services.rollouts.holds import read_wait
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
 from sluice_judge import policy
-from sluice_judge.compare.judging import compare_table
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_gate_query, build_hypotheses
 from sluice_judge.pairs.findings import list_pair_figures
 from sluice_judge.pairs.update import update_pairs
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 from sluice_ledger.url import open_ledger
 from sluice_operator.controller.status import StatusView

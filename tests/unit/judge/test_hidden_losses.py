@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 from sluice_core.rules_version import FIRST_RULES, SIXTH_RULES
 from sluice_core.tally import ModelObjective, Tally, TallyQuery
-from sluice_judge.compare.judging import compare_table
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.pairs.label_gaps import find_gaps
@@ -14,6 +13,7 @@ from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.rows import PairPage, PairRows, build_reference
 from sluice_judge.pairs.table import add_tallies, tally_page
 from sluice_judge.pairs.update import update_pairs
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 
 DAYS = np.arange(80).repeat(200)

@@ -8,7 +8,7 @@ from sluice_core.api.load import parse, parse_documents
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
 from sluice_judge.compare.default_gates import run_default_gates
-from sluice_judge.compare.judging import compare_table
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.copies import count_distinct, mix_keys
 from sluice_judge.validity.flaws import list_flaws

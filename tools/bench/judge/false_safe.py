@@ -16,9 +16,9 @@ from scipy.optimize import brentq
 from scipy.special import expit
 from sklearn.metrics import roc_auc_score
 from sluice_core.tally import ModelObjective
-from sluice_judge.compare.judging import compare_table
 from sluice_judge.e_values import FloatArray
 from sluice_judge.pairs.rows import Values
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 
 ROWS, MARGIN, RANKING_MARGIN, ALPHA = 100_000, 0.05, 0.02, 0.05

@@ -8,9 +8,9 @@ import pandas as pd
 from sluice_core.api.metric import Metric
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Verdict
-from sluice_judge.compare.judging import compare_table
 from sluice_judge.compare.result import GateResult
 from sluice_judge.outcome import TRADE_OFF
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.flaws import check_gap_outputs
 from sluice_package.holdout_measures import compute_error_losses

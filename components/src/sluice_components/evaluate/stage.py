@@ -82,7 +82,7 @@ from sluice_components.registry import Reference, folder_at
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_sample import read_sample
 from sluice_components.row_units import RowUnits, localize, read_units
-from sluice_components.split.plan import parse_plan
+from sluice_components.split_plan import parse_plan
 from sluice_components.step_failure import report_permanent_failure
 
 Plain = dict[str, Any]

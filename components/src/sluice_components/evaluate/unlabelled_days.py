@@ -10,7 +10,7 @@ from sluice_components.dataset import Dataset
 from sluice_components.model_inputs import EXAMPLE_ROWS
 from sluice_components.row_sample import spread_positions
 from sluice_components.row_units import localize, read_units
-from sluice_components.split.plan import SplitPlan, select_window
+from sluice_components.split_plan import SplitPlan, select_window
 
 
 def read_unlabelled_days(

@@ -19,11 +19,11 @@ from sluice_components.project.engine import EngineSettings
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
 from sluice_components.reviewed_rows import REVIEWED_BY
-from sluice_components.split.plan import SplitPlan, parse_plan, select_window
 from sluice_components.split.reserve import drop_reserved, locate_reserve
 from sluice_components.split.sample import draw_sample
 from sluice_components.split.stage import select_labelled
 from sluice_components.split.target import derive_target
+from sluice_components.split_plan import SplitPlan, parse_plan, select_window
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.stage import find_threshold, train
 

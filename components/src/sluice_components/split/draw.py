@@ -21,9 +21,9 @@ from sluice_components.errors import TargetError
 from sluice_components.owners import identify_owners
 from sluice_components.plural import format_count
 from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
-from sluice_components.split.plan import SplitPlan
 from sluice_components.split.sample import allocate
 from sluice_components.split.strategies import RowSplit, refuse_small_class
+from sluice_components.split_plan import SplitPlan
 
 
 def hash_owners(frame: pd.DataFrame, plan: SplitPlan) -> NDArray[np.int64]:

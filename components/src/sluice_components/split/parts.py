@@ -33,7 +33,6 @@ from sluice_components.split.draw import (
     is_stratified,
 )
 from sluice_components.split.leakage import check_time_order
-from sluice_components.split.plan import SplitPlan, SplitReport, refuse_empty_window, select_window
 from sluice_components.split.reserve import drop_reserved
 from sluice_components.split.sample import draw_sample
 from sluice_components.split.strategies import refuse_empty_side
@@ -44,6 +43,7 @@ from sluice_components.split.target import (
     require_positive_class,
     require_two_classes,
 )
+from sluice_components.split_plan import SplitPlan, SplitReport, refuse_empty_window, select_window
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

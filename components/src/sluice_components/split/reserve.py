@@ -10,7 +10,7 @@ import pandas as pd
 from sluice_components.cell_hashes import RowHasher, find_repeated, find_reserved
 from sluice_components.dataset import Dataset
 from sluice_components.errors import LeakageError
-from sluice_components.split.plan import SplitPlan, select_window
+from sluice_components.split_plan import SplitPlan, select_window
 
 _MAX_REPEATED: Final = 0.5
 

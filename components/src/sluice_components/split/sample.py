@@ -18,7 +18,7 @@ from sluice_components.memory import measure_fitting_share
 from sluice_components.progress import report_progress
 from sluice_components.project.engine import MIN_SAMPLE, EngineSettings
 from sluice_components.row_sample import SAMPLE_KEY, RowSample, spread_positions
-from sluice_components.split.plan import SplitPlan
+from sluice_components.split_plan import SplitPlan
 
 Class = TypeVar("Class")
 

@@ -9,13 +9,6 @@ import pandas as pd
 from sluice_components.dataset import Dataset, TableSummary, read_frame, write_frame
 from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.split.leakage import check_leakage
-from sluice_components.split.plan import (
-    SplitPlan,
-    SplitReport,
-    parse_plan,
-    refuse_empty_window,
-    select_window,
-)
 from sluice_components.split.reserve import drop_reserved, locate_reserve
 from sluice_components.split.strategies import (
     RowSplit,
@@ -28,6 +21,13 @@ from sluice_components.split.target import (
     require_one_spelling,
     require_positive_class,
     require_two_classes,
+)
+from sluice_components.split_plan import (
+    SplitPlan,
+    SplitReport,
+    parse_plan,
+    refuse_empty_window,
+    select_window,
 )
 from sluice_components.step_failure import report_permanent_failure
 

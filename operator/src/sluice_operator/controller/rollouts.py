@@ -32,8 +32,8 @@ if TYPE_CHECKING:
 
 def choose_revision(status: Status, spec: Spec | None, verb: ActionVerb) -> str:
     """Return the revision that an action would target, or "" if none is running."""
-    from sluice_operator.rollout.rejections import is_rejected
     from sluice_operator.rollout.revision import build_revision
+    from sluice_operator.rollout.rules.rejections import is_rejected
 
     if verb is ActionVerb.RETRY and status.rejected:
         wanted = build_revision(status.deployment, spec) if spec else None

@@ -11,8 +11,8 @@ from sluice_core.types import Revision, ServingStatus
 
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.identity import describe_change, get_identity
-from sluice_operator.rollout.rules.servers import RESTORE_PACKAGE
 from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.undo_obstacles import RESTORE_PACKAGE
 
 CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
 MODEL_UNCHANGED, PACKAGE_REPLACED = "ModelUnchanged", "PackageReplaced"

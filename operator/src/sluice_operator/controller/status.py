@@ -55,9 +55,9 @@ from sluice_operator.rollout.gates import (
     format_findings,
     with_baseline,
 )
-from sluice_operator.rollout.rejections import VERSION_REJECTED
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
+from sluice_operator.rollout.rules.rejections import VERSION_REJECTED
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
 from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Scoring, Status
 from sluice_operator.rollout.users import USERS_COUNTED

@@ -10,8 +10,8 @@ from sluice_package.manifest import read_manifest
 
 from sluice_operator.backend.local.model_servers import Resolve
 from sluice_operator.local_mode.home import DIGESTS, REJECTED, Home
-from sluice_operator.rollout.rejections import needs_lookup, rejects_model
 from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.rules.rejections import needs_lookup, rejects_model
 from sluice_operator.rollout.status import Status
 
 

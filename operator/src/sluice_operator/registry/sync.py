@@ -20,8 +20,8 @@ from sluice_operator.registry.report import build_report, mark_reported
 from sluice_operator.registry.report_writer import ReportWriter
 from sluice_operator.registry.uri import parse_alias, parse_version
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.rejections import needs_lookup
 from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.rules.rejections import needs_lookup
 from sluice_operator.rollout.status import Status
 
 UPDATED = "RegistryUpdated"

@@ -21,7 +21,6 @@ from sluice_operator.rollout.hold_state import (
 from sluice_operator.rollout.identity import remember_identities
 from sluice_operator.rollout.legacy.before_holds import apply_unguarded
 from sluice_operator.rollout.progress import follow_edits, record_progress
-from sluice_operator.rollout.rejections import adopt_rejection
 from sluice_operator.rollout.revision import use_baseline
 from sluice_operator.rollout.rules.actions import apply_user_action, hold_while_paused
 from sluice_operator.rollout.rules.attempts import (
@@ -45,6 +44,7 @@ from sluice_operator.rollout.rules.preview import (
     run_preview,
 )
 from sluice_operator.rollout.rules.promotion import bake, finish_promotion
+from sluice_operator.rollout.rules.rejections import adopt_rejection
 from sluice_operator.rollout.rules.result import Rule, RuleResult
 from sluice_operator.rollout.rules.rollback import (
     finish_rollback,

@@ -10,10 +10,10 @@ from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
-from sluice_operator.rollout.rules.servers import find_undo_obstacle
 from sluice_operator.rollout.scoring import PREFIX, set_scoring
 from sluice_operator.rollout.servers import list_replaced
 from sluice_operator.rollout.status import Scoring, Status
+from sluice_operator.rollout.undo_obstacles import find_undo_obstacle
 from sluice_operator.rollout.undo_target import find_previous_stable
 
 RETRY = timedelta(days=1)

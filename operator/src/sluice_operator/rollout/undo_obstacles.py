@@ -1,15 +1,43 @@
-"""Finds the reason why a model keeps serving although labels have proven its harm."""
+"""Finds the reason why an undo is not possible, or does not follow proven harm."""
 
 from dataclasses import replace
 
 from sluice_core.api.v1alpha1 import OnLateHarm, Spec
+from sluice_core.phase import Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.text import format_message
-from sluice_core.types import Observation
+from sluice_core.types import Observation, Revision
 
-from sluice_operator.rollout.rules.servers import find_undo_obstacle
+from sluice_operator.rollout.identity import describe_change
+from sluice_operator.rollout.servers import describe_reuse, find_retired_url
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.undo_target import find_previous_stable
+
+_RESTORE = (
+    "start the earlier model again, and apply it as a new version with the Immediate strategy"
+)
+RESTORE_PACKAGE = "restore the earlier files, and then restart the revision's servers"
+
+
+def find_undo_obstacle(status: Status, seen: Observation) -> str:
+    """Return why the undo target's server cannot get the traffic, or ""."""
+    target = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
+    if change := describe_reuse(status, seen, target) or describe_change(
+        status, seen.serving, target
+    ):
+        advice = advise_on_replacement(target, going_back=True)
+        return f"is not possible, because {change}; {advice}"
+    url = find_retired_url(status, seen)
+    return url and f"is not possible while {url} is unavailable; start it first"
+
+
+def advise_on_replacement(revision: Revision | None, *, going_back: bool) -> str:
+    """Return what to do about a revision whose package or server has been replaced."""
+    if revision and not revision.server:
+        return RESTORE_PACKAGE if going_back else "set spec.model.digest to the package to roll out"
+    if going_back:
+        return _RESTORE
+    return "give the new model its own version, or correct model.identity"
 
 
 def needs_undo(status: Status, seen: Observation) -> bool:

@@ -36,11 +36,11 @@ from sluice_operator.rollout.rules.result import (
     undo_promotion,
     with_event,
 )
-from sluice_operator.rollout.rules.servers import find_undo_obstacle
 from sluice_operator.rollout.rules.steps import advance
 from sluice_operator.rollout.shared_outage import end_interruption
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
 from sluice_operator.rollout.step_conditions import find_next_step, has_safe_backtest, is_at_preview
+from sluice_operator.rollout.undo_obstacles import find_undo_obstacle
 from sluice_operator.rollout.undo_target import find_previous_stable as find_previous_stable  # noqa: PLC0414 - for clients
 
 Handler = Callable[[Spec, Status, Action, Observation], RuleResult | None]

@@ -12,9 +12,9 @@ from sluice_core.types import Observation, Revision
 
 from sluice_operator.rollout.follow_up import detach_follow_up
 from sluice_operator.rollout.gates import create_gate_states, find_missing_sources
-from sluice_operator.rollout.rejections import describe_rejection
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.promotion import start_promotion
+from sluice_operator.rollout.rules.rejections import describe_rejection
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,

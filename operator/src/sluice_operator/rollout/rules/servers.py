@@ -11,32 +11,16 @@ from sluice_core.types import Observation, Revision
 from sluice_operator.rollout.identity import describe_change, get_identity
 from sluice_operator.rollout.rules.result import RuleResult, start_rollback, stay
 from sluice_operator.rollout.servers import (
-    describe_reuse,
     find_retired_url,
     get_relayed,
     list_other_readings,
     locate,
 )
 from sluice_operator.rollout.status import Status
-from sluice_operator.rollout.undo_target import find_previous_stable
+from sluice_operator.rollout.undo_obstacles import advise_on_replacement
 
 IDENTITY_WAIT = timedelta(minutes=2)
 """An undo continues without an identity after this time, as Prometheus may be unavailable."""
-_RESTORE = (
-    "start the earlier model again, and apply it as a new version with the Immediate strategy"
-)
-RESTORE_PACKAGE = "restore the earlier files, and then restart the revision's servers"
-
-
-def find_undo_obstacle(status: Status, seen: Observation) -> str:
-    """Return why the undo target's server cannot get the traffic, or ""."""
-    target = status.previous if status.phase is Phase.BAKING else find_previous_stable(status)
-    if change := describe_reuse(status, seen, target) or describe_change(
-        status, seen.serving, target
-    ):
-        return f"is not possible, because {change}; {_advise(target, going_back=True)}"
-    url = find_retired_url(status, seen)
-    return url and f"is not possible while {url} is unavailable; start it first"
 
 
 def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
@@ -46,7 +30,7 @@ def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> Ru
     name = candidate.name
     change = describe_change(status, seen.serving, candidate, by_probes=status.going_back)
     if change and not find_retired_url(status, seen):
-        text = f"{change}; {_advise(candidate, going_back=status.going_back)}"
+        text = f"{change}; {advise_on_replacement(candidate, going_back=status.going_back)}"
         cause = Message("ModelReplaced", text, revision=name)
         return start_rollback(status, seen.now, Outcome.ROLLED_BACK, cause)
     is_awaited = any(get_identity(status, candidate)) and name not in seen.serving.identities
@@ -55,14 +39,6 @@ def reject_replaced_server(_spec: Spec, status: Status, seen: Observation) -> Ru
         text = f"Waiting for {name} to report which model runs at its URL"
         return stay(status, Message("WaitingForReady", text, revision=name))
     return None
-
-
-def _advise(revision: Revision | None, *, going_back: bool) -> str:
-    if revision and not revision.server:
-        return RESTORE_PACKAGE if going_back else "set spec.model.digest to the package to roll out"
-    if going_back:
-        return _RESTORE
-    return "give the new model its own version, or correct model.identity"
 
 
 def reject_incomparable_server(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:

@@ -12,9 +12,9 @@ from numpy.typing import NDArray
 from sluice_core.tally import ModelObjective
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
-from sluice_judge.compare.judging import compare_table
 from sluice_judge.e_values import BoolArray
 from sluice_judge.pairs.rows import Values, is_present
+from sluice_judge.table_verdict import compare_table
 from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
 
