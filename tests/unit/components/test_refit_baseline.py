@@ -41,3 +41,31 @@ def test_only_a_shift_within_the_holdout_outdates_the_baseline(tmp_path, task, s
     assert (reference.performance.calibration is None) is shift
     assert ("is_outdated" in reference.performance.model_dump()) is shift
     assert "season" not in reference.importances  # it is constant in the evaluated training rows
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("task", ["Regressor", "Classifier"])
+def test_groups_that_are_held_out_at_random_never_outdate_the_baseline(tmp_path, task):
+    random = np.random.default_rng(0)
+    family = np.repeat(np.arange(12), 60)
+    y = np.exp(family / 3) + random.normal(0, 0.1, family.size)
+    rows = pd.DataFrame(
+        {
+            "family": [f"f{one}" for one in family],
+            "x": (random.permutation(12)[family] + random.normal(0, 0.01, family.size)).round(4),
+            "y": y.round(3) if task == "Regressor" else [f"k{one % 4}" for one in family],
+        }
+    )
+    project = build_project(
+        rows,
+        "y",
+        split={"method": "grouped", "by": ["family"], "holdout": 0.25},
+        features={"numeric": ["x"]},
+        estimator={"class": f"sklearn.tree.DecisionTree{task}"},
+        refit=True,
+    )
+    reference = Reference.from_package(
+        ModelPackage.open(run_stages(project, rows, tmp_path).folder)
+    )
+    assert not reference.performance.is_outdated
+    assert reference.performance.calibration

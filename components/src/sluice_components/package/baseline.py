@@ -3,6 +3,9 @@
 After a shift within the hold-out, the evaluated fit is biased there and the final fit has learned
 the new level. The final fit is measured on its own training rows, where its errors are always too
 small. Only bias is therefore compared, never the size of the errors.
+
+Only a temporal split can contain a shift. Other splits draw their rows or groups at random, so any
+difference between the two parts is a sampling error.
 """
 
 from typing import Any, Final
@@ -17,6 +20,7 @@ from sluice_components.evaluation_report import Evaluation
 from sluice_components.holdout_predictions import class_texts, predict_holdout, predict_numbers
 from sluice_components.model_inputs import class_text, select_inputs
 from sluice_components.project.config import Project
+from sluice_components.project.split import TemporalSplit
 
 MIN_SHARE: Final = 0.1
 """The smallest difference between two shares that counts as bias."""
@@ -40,6 +44,8 @@ def check_baseline(
         holdout: The rows of the evaluation.
     """
     known = found.performance
+    if not isinstance(project.split, TemporalSplit):
+        return known
     if not (known and known.calibration and found.refit and found.refit.mean_predictions):
         return known
     inputs, target = select_inputs(holdout, project.features.names), project.target.name

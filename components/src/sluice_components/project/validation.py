@@ -555,7 +555,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "joins"), check_joins),
     (("columns", "views", "time"), check_views),
     (("views", "joins", "time", "target"), check_view_names),
-    (("columns", "views", "source", "target"), check_view_leaks),
+    (("columns", "views", "source", "target", "time"), check_view_leaks),
     (("columns", "target"), check_target),
     (("columns", "target"), check_positive_class),
     (("columns", "target", "objective"), check_objective),

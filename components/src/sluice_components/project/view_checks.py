@@ -200,7 +200,11 @@ def _check_case(views: tuple[View, ...], time: str | None) -> Found:
 
 
 def check_view_leaks(
-    columns: tuple[Column, ...], views: tuple[View, ...], source: Source, target: Target
+    columns: tuple[Column, ...],
+    views: tuple[View, ...],
+    source: Source,
+    target: Target,
+    time: str | None,
 ) -> Found:
     """Check that no view gives a row its own target, or a target that was not known yet."""
     schema = {column.name: column.type for column in columns}
@@ -219,8 +223,11 @@ def check_view_leaks(
                 "set `known_at` to the column with the time at which each outcome became known"
             )
             yield Problem(path=("views", place, "source"), code="ViewLeaksTarget", message=message)
-        elif view.inclusive:
-            message = f"{fault}, so a row could see its own outcome; remove `inclusive`"
+        elif view.inclusive and not (view.delay and time in {view.time, view.known_at}):
+            message = (
+                f"{fault}, so a row could see its own outcome; remove `inclusive`, or set a `delay`"
+                " and use the project's `time` in the view"
+            )
             path = ("views", place, "inclusive")
             yield Problem(path=path, code="ViewLeaksTarget", message=message)
 

@@ -102,6 +102,7 @@ def test_the_credentials_of_a_view_are_among_the_variables_of_the_project(tmp_pa
 
 OWN_TABLE = ("raw/tickets.csv", "./raw/customers.csv"), ("sum: cost", "sum: months")
 KNOWN = "time: opened_at\n  known_at: closed_at"
+LAG = "time: signed_up\n  known_at: signed_up\n  delay: 7d\n  inclusive: true"
 
 
 @pytest.mark.parametrize(
@@ -144,6 +145,14 @@ KNOWN = "time: opened_at\n  known_at: closed_at"
             [*OWN_TABLE, ("time: opened_at", f"{KNOWN}\n  inclusive: true")],
             ("ViewLeaksTarget", "inclusive", "'months'"),
         ),
+        (
+            [*OWN_TABLE, ("time: opened_at", LAG.replace("7d", "0s"))],
+            ("ViewLeaksTarget", "inclusive", "'months'", "delay"),
+        ),
+        (
+            [*OWN_TABLE, ("time: opened_at", LAG.replace("signed_up", "closed_at"))],
+            ("ViewLeaksTarget", "inclusive", "'months'", "`time`"),
+        ),
     ],
 )
 def test_a_mistake_in_a_view_is_reported_at_its_key(tmp_path, changes, problem):
@@ -166,6 +175,12 @@ def test_a_view_may_read_earlier_targets_once_they_are_known(tmp_path):
     project = load(tmp_path, *OWN_TABLE, ("time: opened_at", KNOWN))
 
     assert project.view_specs[0].known_at == "closed_at"
+
+
+def test_a_view_may_read_the_target_of_exactly_a_week_ago(tmp_path):
+    (spec,) = load(tmp_path, *OWN_TABLE, ("time: opened_at", LAG)).view_specs
+
+    assert (spec.delay, spec.inclusive) == (7 * DAY, True)
 
 
 def share(folder, text=VIEW):
