@@ -4,14 +4,13 @@ No controllers run, so the tests finish Jobs as the kubelet and the Job controll
 """
 
 import json
-import re
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
-import yaml
+from sluice.services.deploy.retraining_job import build_cron_job
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.client import KubernetesClient
@@ -27,9 +26,9 @@ from sluice_monitor.retraining.job import (
 from sluice_monitor.retraining.launcher import LaunchError, Report, Request, Task
 from sluice_monitor.retraining.process import ProcessLauncher
 from sluice_operator.local_mode.home import Home
+from sluice_pipelines.settings import ClusterSettings
 from support.cli.printed import find_line
 from support.eventually import eventually
-from support.house import ROOT
 from support.kube.sluice_kinds import install_kinds
 from support.monitor.retraining_world import Deployed, RetrainingWorld
 
@@ -87,12 +86,11 @@ class Laptop(Site):
 
 class Cluster(Site):
     def __init__(self, api: KubernetesClient, namespace: str) -> None:
-        page = (ROOT / "docs" / "guides" / "retraining.md").read_text()
-        blocks = re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)
-        documented = yaml.safe_load(next(text for text in blocks if "kind: CronJob" in text))
-        documented["metadata"]["namespace"] = namespace
-        self.cron_job = api.create(CRON_JOB, documented)
-        api.create(ACCOUNT, {"metadata": {"name": "default", "namespace": namespace}})
+        settings = ClusterSettings(namespace=namespace)
+        self.cron_job = api.create(CRON_JOB, build_cron_job("train-churn", "churn", settings))
+        api.create(
+            ACCOUNT, {"metadata": {"name": settings.service_account, "namespace": namespace}}
+        )
         super().__init__(Deployed(api, "churn", namespace, cronJob="train-churn"), JobLauncher(api))
 
     def end(self, text: str, reason: str = "Error", job_reason: str = "BackoffLimitExceeded"):
@@ -102,7 +100,7 @@ class Cluster(Site):
         pod = self.api.post(POD, template | {"metadata": template["metadata"] | where})
         code = int("Succeeded" not in text)
         state = {"terminated": {"exitCode": code, "reason": reason, "message": text}}
-        pod["status"]["containerStatuses"] = [{"name": "train", "state": state}]
+        pod["status"]["containerStatuses"] = [{"name": "main", "state": state}]
         self.api.replace_status(POD, pod)
         if not job_reason:
             return

@@ -8,7 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pandas as pd
+from sluice.services.deploy.retraining_job import build_cron_job
 from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Request
+from sluice_pipelines.settings import ClusterSettings, StepSettings
 
 from support.house import version
 from support.prometheus.alerting import select_alerts
@@ -66,29 +68,17 @@ def write_source(trainer: Trainer, unit: int, clock_error: int = 0) -> None:
 
 def deploy(stack: Stack) -> None:
     """The project, its CronJob, the ModelDeployment, and a Job for the first model."""
-    pipeline = {"name": "sluice-pipeline"}
-    token = {"name": "sluice-ledger", "key": "training-token"}
-    worker = ["python", "-m", "sluice_monitor.retraining.worker", "/project/sluice.yaml"]
-    pod = build_pod(
-        command=[*worker, "--allow-source", PAST],
-        resources={"requests": {"cpu": "500m"}},
-        envFrom=[{"configMapRef": pipeline}, {"secretRef": pipeline}],
-        env=[{"name": "SLUICE_LEDGER_TOKEN", "valueFrom": {"secretKeyRef": token}}],
-        volumeMounts=[{"name": name, "mountPath": f"/{name}"} for name in ("project", "tmp")],
+    settings = ClusterSettings(
+        image=f"sluice-components:{version()}",
+        namespace=NAMESPACE,
+        service_account="default",
+        steps={"train": StepSettings(cpu="500m", memory="256Mi")},
     )
-    pod["volumes"] = [
-        {"name": "project", "configMap": {"name": MODEL}},
-        {"name": "tmp", "emptyDir": {}},
-    ]
-    job = {"spec": {"template": {"spec": pod}}}
-    stack.apply(
-        {
-            "apiVersion": "batch/v1",
-            "kind": "CronJob",
-            "metadata": {"name": MODEL, "labels": {"sluice.dev/retrains": MODEL}},
-            "spec": {"schedule": "@yearly", "suspend": True, "jobTemplate": job},
-        }
-    )
+    cron_job = build_cron_job(MODEL, MODEL, settings)
+    job = cron_job["spec"]["jobTemplate"]
+    pod = job["spec"]["template"]["spec"]
+    pod["containers"][0]["command"] += ["--allow-source", PAST]
+    stack.apply(cron_job)
     kubectl("apply", "-n", NAMESPACE, "-f", str(FILES / "flights.yaml"))
     request = Request(
         name="first", deployment=f"{NAMESPACE}/{MODEL}", uri=f"models:/{MODEL}@challenger"

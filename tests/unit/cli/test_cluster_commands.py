@@ -665,6 +665,36 @@ def test_rollout_init_writes_a_manifest_for_the_cluster(trained, tmp_path, acces
     assert trained.api.objects.get(MODEL_DEPLOYMENT, NAMESPACE, MODEL)
 
 
+def test_rollout_init_writes_the_objects_that_retrain_in_the_cluster(trained, registry, tmp_path):
+    project, file = tmp_path / "sluice.yaml", tmp_path / f"{MODEL}-retraining.yaml"
+    project.write_text(
+        f"name: {MODEL}\nsource: {{path: labels.csv}}\ntarget: {{column: label}}\nrefit: true\n"
+        "schema: [{name: request_id, type: string}, {name: label, type: integer}]\n"
+        "features: {categorical: [request_id], function: own.add}\n"
+        "split: {method: random, holdout: 0.2}\nestimator: {class: sklearn.dummy.DummyClassifier}\n"
+    )
+    (tmp_path / "own.py").write_text("def add(rows):\n    return rows.assign(one=1)\n")
+    uploads = {"metadata": {"name": "sluice-training"}, "data": {"uploads": "s3://mlflow/sources"}}
+    trained.api.add([{"apiVersion": "v1", "kind": "ConfigMap", **uploads}], NAMESPACE)
+    command = f"rollout init {MODEL} --retrain -n shop"
+    done = succeed(trained, command)
+    assert f"`kubectl apply -f {file.name}`" in done.stdout
+    assert "no new rows" in done.stderr
+    config_map, cron_job = yaml.safe_load_all(file.read_text())
+    deployment = load(tmp_path / f"{MODEL}.yaml")
+    assert cron_job["metadata"]["name"] == deployment.spec.retraining.cron_job
+    assert config_map["data"].keys() == {"sluice.yaml", "cluster.yaml", "own.py"}
+    assert config_map["data"]["sluice.yaml"] == project.read_text()
+    base = yaml.safe_load(config_map["data"]["cluster.yaml"])["base"]
+    assert (registry.store.root / base.removeprefix("s3://") / "labels.csv").is_file()
+    assert "SIGNING" not in file.read_text()
+
+    file.unlink()
+    project.write_text(f"{project.read_text()}seed: 99\n")
+    assert f"kept {MODEL}.yaml" in succeed(trained, command).stdout
+    assert "seed: 99" in file.read_text()
+
+
 def test_with_two_gateways_drafts_have_two_replicas_and_one_gets_a_warning(trained, tmp_path):
     file, apply = tmp_path / f"{MODEL}.yaml", f"apply -f {MODEL}.yaml -n shop"
     succeed(trained, f"rollout init {MODEL} -n shop")

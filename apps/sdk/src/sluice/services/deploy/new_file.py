@@ -1,5 +1,6 @@
 """Writes the first ModelDeployment of a registered model or of a user's own server."""
 
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +38,12 @@ def write_new_file(
         )
     file = file or Path(f"{name}.yaml")
     if server is None:
-        return file, write_deployment(target, name, file, workspace, project=project, **policy)
+        write = partial(write_deployment, target, name, file, workspace, project=project, **policy)
+        if not (project and target.traits.runs_pods):
+            return file, write()
+        from sluice.services.deploy.retraining_job import write_with_jobs  # noqa: PLC0415 - slow
+
+        return file, write_with_jobs(target, name, file, project, write)
     from sluice.services.own_server.manifest import write_manifest  # noqa: PLC0415 - slow to import
 
     return file, write_manifest(target, name, server, file, **policy)

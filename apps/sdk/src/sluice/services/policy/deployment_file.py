@@ -186,8 +186,6 @@ def write_deployment(
     first = []
     if retrained and has_labels and retrained.add_reserve(rows):
         first.append(Text("{sluice train} to keep the reserved rows out of the first version too"))
-    if retrained and namespace:
-        inform(f"{file}: retraining needs a CronJob; see docs/guides/retraining.md")
     return format_next_steps(
         target, name, file, needs_token=needs_token and not is_batch, first=first
     )

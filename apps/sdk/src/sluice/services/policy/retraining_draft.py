@@ -8,6 +8,7 @@ from json import dumps
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Final
+from zlib import crc32
 
 from sluice_base.text import Text
 from sluice_components.errors import ProjectError
@@ -20,6 +21,7 @@ from sluice.services.messages.notices import inform, warn
 BACKTEST_LABELS: Final = 2000
 """The labels that the default quality gate needs."""
 MIN_PERCENT, MAX_PERCENT = 10, 25
+_LONGEST_NAME: Final = 52
 _SETTINGS: Final = """\
   # Drift or decay starts a training run, whose version gets the alias and is rolled out.
   retraining:
@@ -43,7 +45,9 @@ class RetrainedProject:
     def format_settings(self, deployment_file: Path, namespace: str) -> str:
         """Return the commented `spec.retraining`."""
         if namespace:
-            return _SETTINGS.format(runner=f"cronJob: train-{self.project.registered_name}")
+            return _SETTINGS.format(
+                runner=f"cronJob: {name_cron_job(self.project.registered_name)}"
+            )
         path = os.path.relpath(self.file.resolve(), deployment_file.parent.resolve())
         return _SETTINGS.format(runner=f"project: {dumps(path, ensure_ascii=False)}")
 
@@ -70,6 +74,12 @@ class RetrainedProject:
         if project.time and project.has_reserve_id and not project.owner:
             return f", by: {dumps(project.entity, ensure_ascii=False)}"
         return ""
+
+
+def name_cron_job(model: str) -> str:
+    """Return the name of a model's CronJob and ConfigMap, within the 52 characters allowed."""
+    name = f"train-{model}"
+    return name if len(name) <= _LONGEST_NAME else f"{name[:43]}-{crc32(name.encode()):08x}"
 
 
 def read_project(file: Path, name: str) -> RetrainedProject:

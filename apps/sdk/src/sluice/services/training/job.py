@@ -91,25 +91,7 @@ def _build_job(metadata: Plain, settings: ClusterSettings, longest_step: str) ->
     """Build a Job with the resources of its longest step. A failed Job is not retried."""
     limits = settings.step(longest_step)
     waited = limits.timeout + settings.deploy.wait if settings.deploy else limits.timeout
-    claims = dict(enumerate(settings.claims.values()))
-    pod = {
-        "restartPolicy": "Never",
-        "serviceAccountName": settings.service_account,
-        "automountServiceAccountToken": settings.deploy is not None,
-        "enableServiceLinks": False,
-        "imagePullSecrets": [{"name": name} for name in settings.pull_secrets],
-        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-        | dict.fromkeys(() if settings.omit_user_ids else _IDS, USER),
-        "containers": [_build_container(settings, limits)],
-        "volumes": [
-            {"name": "tmp", "emptyDir": {}},
-            {"name": "request", "configMap": {"name": metadata["name"]}},
-            *(
-                {"name": f"claim-{number}", "persistentVolumeClaim": {"claimName": claim}}
-                for number, claim in claims.items()
-            ),
-        ],
-    }
+    pod = build_pod(settings, limits, metadata["name"], (_WORKER, _REQUEST))
     spec = {
         "template": {"metadata": {"labels": metadata["labels"]}, "spec": pod},
         "backoffLimit": 0,
@@ -119,13 +101,40 @@ def _build_job(metadata: Plain, settings: ClusterSettings, longest_step: str) ->
     return {"metadata": metadata, "spec": spec}
 
 
-def _build_container(settings: ClusterSettings, limits: StepSettings) -> Plain:
+def build_pod(
+    settings: ClusterSettings, limits: StepSettings, config_map: str, worker: tuple[str, str]
+) -> Plain:
+    """Build a Pod that runs all steps. `worker` is a module and its file in the ConfigMap."""
+    claims = dict(enumerate(settings.claims.values()))
+    return {
+        "restartPolicy": "Never",
+        "serviceAccountName": settings.service_account,
+        "automountServiceAccountToken": settings.deploy is not None,
+        "enableServiceLinks": False,
+        "imagePullSecrets": [{"name": name} for name in settings.pull_secrets],
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
+        | dict.fromkeys(() if settings.omit_user_ids else _IDS, USER),
+        "containers": [_build_container(settings, limits, *worker)],
+        "volumes": [
+            {"name": "tmp", "emptyDir": {}},
+            {"name": "request", "configMap": {"name": config_map}},
+            *(
+                {"name": f"claim-{number}", "persistentVolumeClaim": {"claimName": claim}}
+                for number, claim in claims.items()
+            ),
+        ],
+    }
+
+
+def _build_container(
+    settings: ClusterSettings, limits: StepSettings, module: str, file: str
+) -> Plain:
     token = {"name": settings.ledger_secret, "key": "training-token", "optional": True}
     key = {"name": settings.signing_secret, "key": "key", "optional": True}
     return {
         "name": CONTAINER,
         "image": settings.image,
-        "command": ["python", "-m", _WORKER, _REQUEST],
+        "command": ["python", "-m", module, file],
         "envFrom": [
             {"configMapRef": {"name": settings.config_map, "optional": True}},
             {"secretRef": {"name": settings.secret, "optional": True}},
@@ -140,7 +149,7 @@ def _build_container(settings: ClusterSettings, limits: StepSettings) -> Plain:
         },
         "volumeMounts": [
             {"name": "tmp", "mountPath": "/tmp"},  # noqa: S108 - the only writable folder
-            {"name": "request", "mountPath": _REQUEST.rpartition("/")[0]},
+            {"name": "request", "mountPath": file.rpartition("/")[0]},
             *({"name": f"claim-{n}", "mountPath": path} for n, path in enumerate(settings.claims)),
         ],
         "securityContext": {
