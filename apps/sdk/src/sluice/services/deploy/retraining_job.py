@@ -48,9 +48,7 @@ def write_with_jobs(
     is_update = not jobs.exists() and _uses_cron_job(file, name)
     steps = f"kept {file}" if is_update else write_deployment()
     if jobs.exists():
-        return Text(
-            "{}\nkept {}; to write it again, delete it and repeat this command", steps, jobs
-        )
+        return Text("{}\nkept {}; to update it, delete it and repeat this command", steps, jobs)
     with connect(target) as installation:
         jobs.write_text(_format_objects(project, name, installation), encoding="utf-8")
     context = ("--context", target.context) if target.context else ()
