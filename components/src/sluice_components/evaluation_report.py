@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
+from sluice_package.history import History
 from sluice_package.holdout import HoldoutPerformance
 from sluice_package.objective import (
     Objective,
@@ -357,9 +358,10 @@ class Refit(ReportModel):
     """That fit's mean prediction on the hold-out, or its mean probability of each class."""
     has_reserve: bool = Field(default=False, exclude_if=lambda value: not value)
 
-    def describe(self, *, may_be_sampled: bool = False) -> str:
+    def describe(self, days: int | None = None, *, may_be_sampled: bool = False) -> str:
         """Return a note that explains which fit the metrics describe."""
         rows = "all unreserved rows" if self.has_reserve else "all rows"
+        rows = f"the newest {days} days of {rows}" if days else rows
         sample = ", or on a sample if they exceed the limit" if may_be_sampled else ""
         return (
             f"All metrics are those of the evaluated fit on {self.evaluated_rows:,} training "
@@ -419,11 +421,14 @@ class Evaluation(ReportModel):
     """What the model is for. A package stores it in a separate file."""
     thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=lambda value: not value)
     """The report's curve for a binary classifier with probabilities. A package omits it."""
+    history: History | None = Field(default=None, exclude_if=_is_absent)
+    """The validation at rolling origins. A package stores it in a separate file."""
 
     @property
     def notes(self) -> tuple[str, ...]:
         """Sentences that are needed to interpret the figures."""
-        refit = [self.refit.describe(may_be_sampled=bool(self.sample))] if self.refit else []
+        days = self.history.choice.window_days if self.history else None
+        refit = [self.refit.describe(days, may_be_sampled=bool(self.sample))] if self.refit else []
         sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
         goal = [f"The objective is to {self.objective.describe()}."] if self.objective else []
         return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *goal)

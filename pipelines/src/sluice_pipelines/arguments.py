@@ -74,6 +74,7 @@ def build_arguments(project: Project) -> TaskArguments:
             }
             | _select_sections(whole, "time", "refit", "objective")
             | _format_output_rule(project.output_rule)
+            | ({"chooses_calendar": True} if project.features.calendar == AUTO else {})
             | ({"has_reserve": True} if project.reserve else {})
             | ({"group": list(project.group)} if project.group else {})
             | _name_views(project)

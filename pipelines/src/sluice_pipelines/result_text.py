@@ -12,7 +12,8 @@ from sluice_components.row_sample import REFIT_SAMPLE_KEY, RowSample, read_sampl
 from sluice_components.row_use import describe_row_use
 from sluice_components.serving_report import ServingReport
 from sluice_components.sparse_joins import find_sparse_joins
-from sluice_package.layout import LINEAGE
+from sluice_package.history import History
+from sluice_package.layout import HISTORY, LINEAGE
 
 from sluice_pipelines.runner import TrainingResult
 
@@ -62,17 +63,27 @@ def format_rows(
         lines.append(reviewed.describe() + ("" if reviewed.keys else where))
     if sample is not None and sample.is_partial:
         lines.append(sample.explain(_count_sides(result, reviewed, sample)["holdout"]))
+    history = _read_history(result)
     if result.refit_rows is not None:
         used = f"all {result.refit_rows:,} rows"
         if refit is not None and refit.is_partial:
             used = refit.describe("labelled rows")
+        if history and history.choice.window_days:
+            used = f"the newest {history.choice.window_days} days of {used}"
         if project is not None and project.reserve:
             used += " outside the reserve"
         lines.append(
             f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
             "which did not see the hold-out."
         )
+    lines += history.describe() if history and history.origins else []
     return "\n".join([*lines, *[str(result.report)] * has_files])
+
+
+def _read_history(result: TrainingResult) -> History | None:
+    if result.built is None or not (result.built / HISTORY).exists():
+        return None
+    return History.model_validate_json((result.built / HISTORY).read_bytes())
 
 
 def read_samples(result: TrainingResult) -> tuple[RowSample | None, RowSample | None]:

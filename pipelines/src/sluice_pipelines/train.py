@@ -136,7 +136,7 @@ class _GraphBuilder(TaskList):
         rows, holdout = self._add_reviews(parts), parts["holdout"]
         model = self._train(rows)
         evaluated = self._evaluate(model, rows, holdout, validated["clean"])
-        final_model, final_rows = self._refit(model, validated["clean"], rows)
+        final_model, final_rows = self._refit(model, validated["clean"], rows, evaluated)
         contents = {
             "model": final_model,
             "raw": ingested["raw"],
@@ -251,8 +251,13 @@ class _GraphBuilder(TaskList):
         }
         # The champion may have feature views even if this project has none.
         base = {} if self._project.champion is None else {"base": self._given.base}
-        if base and self._project.time:  # the comparison also reads the days without labels
-            arguments |= {"clean": clean, "split": json.dumps(self._arguments.plan)}
+        if self._project.time:  # for the rolling origins and the days without labels
+            arguments |= {
+                "clean": clean,
+                "split": json.dumps(self._arguments.plan),
+                "project": json.dumps(self._arguments.project),
+                "tracking_uri": self._given.tracking_uri,
+            }
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:
@@ -266,12 +271,11 @@ class _GraphBuilder(TaskList):
         return self.add(champion, arguments, is_cached=False).returned
 
     def _refit(
-        self, model: TaskOutput, clean: TaskOutput, rows: TaskOutput
+        self, model: TaskOutput, clean: TaskOutput, rows: TaskOutput, evaluated: Task
     ) -> tuple[TaskOutput, TaskOutput]:
         """Return the model to package and the rows on which it was fitted."""
         if not self._project.refit:
             return model, rows
-        # It does not depend on `evaluate`, so that a new champion or rule costs no further fit.
         arguments = {
             "evaluated": model,
             "clean": clean,
@@ -279,6 +283,8 @@ class _GraphBuilder(TaskList):
             "split": self._arguments.plan,
             "plan": self._arguments.train,
         }
+        if self._project.chooses_final_fit:  # otherwise a new champion or rule costs no further fit
+            arguments["evaluation"] = evaluated["evaluation"]
         task = self.add(refit, arguments, variables=_THREADS)
         return task["model"], task["rows"]
 

@@ -43,6 +43,7 @@ from sluice_components.row_sample import REFIT_SAMPLE_KEY, SAMPLE_KEY, read_samp
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
 from sluice_components.validate.stage import validate_plain
+from sluice_package.history import read_history
 from sluice_package.package import ModelPackage
 
 from sluice_pipelines.arguments import TaskArguments, build_arguments
@@ -224,6 +225,7 @@ class _Remake:
             search={"text": json.dumps(search)} if search else None,
             selection=self._facts.get("selection"),
             tuned=self._facts.get("threshold"),
+            validate=lambda _: read_history(self._recorded),  # it depends on earlier runs
         )
         for name, then in self._recorded.metrics.get("metrics", {}).items():
             now = found.metrics.get(name)
@@ -232,7 +234,7 @@ class _Remake:
 
     def refit(self) -> Iterator[str]:
         """Fit the estimator on all rows, replacing the evaluated model and its rows."""
-        paths = {name: self._path(name) for name in ("clean", "train", "model")}
+        paths = {name: self._path(name) for name in ("clean", "train", "model", "evaluation")}
         paths["rows"] = paths["train"]
         split = self._plan_split(REFIT_SAMPLE_KEY)
         self._facts = refit_plain(paths, split, self._arguments.train, self._facts)

@@ -46,6 +46,9 @@ _MONTHS: Final = frozenset(
 _WEEKDAYS: Final = frozenset({"mon", "tue", "wed", "thu", "fri", "sat", "sun"})
 _BETTER_THAN_CHANCE: Final = 0.05
 _DRAWN: Final = "holdout: 0.2, portable: true"
+_REFIT_WINDOW: Final = (
+    "\n# or on the newest ones, if that did better in past periods\nrefit_window: auto"
+)
 _LEAST_TIMES: Final = 5
 _TWO: Final = 2
 
@@ -139,7 +142,8 @@ def draft_project(
             has_text=Use.TEXT in inputs,
             is_rare=purpose.detects or find_rare_class(purpose.rows) is not None,
         ),
-        "# after the evaluation, the model is refitted on all rows\nrefit: true",
+        "# after the evaluation, the model is refitted on all rows\nrefit: true"
+        + _REFIT_WINDOW * (has_trees and _is_temporal(roles)),
         *_write_rules(goal, is_temporal=_is_temporal(roles)),
     ]
     rows = describe_rows(sample, roles, goal)
@@ -279,6 +283,8 @@ def _write_features(
         lines.append(f"  categorical: [{names[Use.CATEGORY]}]")
     if any(dates):
         lines.append(f"  dates: [{', '.join(filter(None, dates))}]")
+    if learns_time and _is_temporal(roles):
+        lines.append("  calendar: auto  # past periods show whether the trend and the month help")
     if names[Use.TEXT]:
         lines.append(f"  text: [{names[Use.TEXT]}]")
     yield "\n".join(lines)

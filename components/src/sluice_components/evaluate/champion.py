@@ -116,6 +116,7 @@ class History:
     target: str
     holdout_digest: str
     has_time: bool
+    chooses_calendar: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -404,7 +405,7 @@ def _predict_fairly(
         ours, theirs = _predict_both(challenger, champion)
         basis = f"on the {(~seen).sum():,} hold-out rows that are new to the champion"
         return champion, (ours.at(~seen), theirs.at(~seen)), challenger.units.at(~seen), basis
-    champion = _fit_again(champion, history)
+    champion = _fit_again(champion, history, challenger.model)
     return champion, _predict_both(challenger, champion), challenger.units, _FITTED_AGAIN
 
 
@@ -425,7 +426,7 @@ def _check_unlabelled(
     return check_unlabelled(judged, pair, unlabelled)
 
 
-def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:
+def _fit_again(champion: ChampionModel, history: History, new: Any) -> ChampionModel:
     rows = history.train
     if champion.views is not None:
         rows = drop_reviewed(rows)  # they have no keys
@@ -434,9 +435,26 @@ def _fit_again(champion: ChampionModel, history: History) -> ChampionModel:
     truth = select_truth(rows, history.target, champion.model)
     try:
         with warnings.catch_warnings(action="ignore"):
-            return replace(champion, model=clone(champion.model).fit(inputs, truth))
+            model = clone(champion.model)
+            if history.chooses_calendar:
+                _copy_calendar(new, model)
+            return replace(champion, model=model.fit(inputs, truth))
     except Exception as error:  # Each library has its own errors, which may quote personal values.
         raise ValueError(f"refitting its pipeline raised {type(error).__name__}") from error
+
+
+def _copy_calendar(new: Any, old: Any) -> None:
+    """Give both pipelines the evaluated fit's date encoding, as only final fits choose theirs."""
+    source, target = (getattr(one, "named_steps", {}).get("features") for one in (new, old))
+    if source is None or target is None:
+        return
+    ours, theirs = (
+        [part for part in one.transformers if part[0].startswith(("days", "date "))]
+        for one in (clone(source), target)
+    )
+    if [part[2] for part in ours[1:]] == [part[2] for part in theirs] and theirs:
+        place = target.transformers.index(theirs[0])
+        target.transformers[place : place + len(theirs)] = ours
 
 
 def compare_import(challenger: Challenger, champion: ModelPackage) -> Comparison:

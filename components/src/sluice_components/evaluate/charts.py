@@ -1,10 +1,12 @@
 """The plots of the report that the shared charts can draw. The others are in `plots`."""
 
 from collections.abc import Sequence
+from datetime import UTC, datetime, time
 from typing import Final
 
+from sluice_package.history import History
 from sluice_ui.charts import Bars, BarSeries, Chart, Colour, Line, Rule
-from sluice_ui.formats import format_number
+from sluice_ui.formats import capitalize, format_number
 
 from sluice_components.evaluate.curves import select_weakest
 from sluice_components.evaluation_report import CalibrationBin, Evaluation, Importance, RocCurve
@@ -86,6 +88,24 @@ def chart_importances(importances: Sequence[Importance], metric: str) -> Bars:
         ],
         format_value=lambda value: format_number(round(value, 4), 2),
     )
+
+
+def chart_history(history: History) -> Chart:
+    """Return the loss at each origin, beside those of an older fit and of a naive baseline."""
+    origins = history.origins
+    times = [datetime.combine(one.start, time(), UTC).timestamp() for one in origins]
+    series: dict[str, tuple[Colour, list[float | None]]] = {
+        "Refit": ("candidate", [one.loss for one in origins]),
+        "Older fit": ("stable", [one.older_loss for one in origins]),
+        "Naive: a constant from the last 4 weeks": ("muted", [one.naive_loss for one in origins]),
+    }
+    lines = [
+        Line(
+            label=label, points=list(zip(times, losses, strict=True)), colour=colour, has_dots=True
+        )
+        for label, (colour, losses) in series.items()
+    ]
+    return Chart(title=f"{capitalize(history.metric)} after each origin", lines=lines)
 
 
 def list_charts(found: Evaluation) -> list[Chart | Bars]:

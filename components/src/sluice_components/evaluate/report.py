@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from sluice_ui.environment import load_environment
 from sluice_ui.formats import capitalize
 
-from sluice_components.evaluate.charts import list_charts
+from sluice_components.evaluate.charts import chart_history, list_charts
 from sluice_components.evaluate.plots import Picture, draw_pictures, slice_plot
 from sluice_components.evaluate.slices import LEAST_ROWS
 from sluice_components.evaluation_report import (
@@ -42,6 +42,7 @@ def html_report(found: Evaluation, title: str) -> str:
         details=_class_table(found) if found.classes else _interval_table(found),
         pictures=draw_pictures(found),
         charts=list_charts(found),
+        history=chart_history(found.history) if found.history and found.history.origins else None,
         slices={
             heading: [_slice(part, found.metrics) for part in parts]
             for heading, parts in slices.items()
@@ -67,6 +68,8 @@ def markdown_verdict(found: Evaluation) -> str:
     else:
         lines.append("The project has no acceptance rules.")
     lines += ["", _sentence(f"champion: {escape_markdown(found.champion.describe())}"), ""]
+    past = found.history.describe() if found.history else ()
+    lines += [part for line in past for part in (escape_markdown(line), "")]
     lines += [format_table(*tabulate_metrics(found)), ""]
     return "\n".join(lines)
 

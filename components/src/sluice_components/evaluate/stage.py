@@ -1,7 +1,7 @@
 """Evaluates a model on the hold-out, applies the acceptance rules and writes the results."""
 
 import pickle
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
@@ -13,6 +13,8 @@ from pydantic import TypeAdapter
 from sklearn.base import is_regressor
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS
 from sluice_package.contract import PredictionInterval
+from sluice_package.history import History as RecipeHistory
+from sluice_package.objective import Objective
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.errors import ModelError, SourceError
@@ -122,6 +124,8 @@ class EvaluationConfig:
     """The zone in which the main source's local times were read."""
     replaced: tuple[str, ...] = ()
     """The columns that hold masks or pseudonyms."""
+    chooses_calendar: bool = False
+    """Whether the final fit may encode dates differently than the evaluated one."""
     objective: StatedObjective | None = None
     tuned: TunedThreshold | None = None
     """Set if training chose the threshold of `output_rule`."""
@@ -169,6 +173,7 @@ def evaluate(
             target=config.target,
             holdout_digest=holdout.digest,
             has_time=config.time is not None,
+            chooses_calendar=config.chooses_calendar,
         ),
     )
     predictions = _predict(challenger)
@@ -307,6 +312,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     base: str = "",
     tuned: Plain | None = None,
     split: Plain | None = None,
+    validate: Callable[[Objective], RecipeHistory | None] | None = None,
 ) -> Evaluation:
     """Run `evaluate` with plain pipeline arguments, and write its three output files.
 
@@ -323,6 +329,7 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         base: Where the relative source paths of the champion's feature views start.
         tuned: The automatic threshold as packed by `train`, if any.
         split: The plan of the split. With it, `paths` also has the input `clean`.
+        validate: Returns the validation at rolling origins, given the model's objective.
     """
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
     model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
@@ -344,7 +351,8 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         unlabelled = read_unlabelled_days(paths["clean"], plan, holdout.frame, config.timezone)
     found = evaluate(model, train, holdout, config, current, unlabelled)
     trials = unpack_report(Search, search)
-    found = found.model_copy(update={"search": trials, "selection": chosen})
+    history = validate(found.objective) if validate and found.objective else None
+    found = found.model_copy(update={"search": trials, "selection": chosen, "history": history})
     Path(paths["evaluation"]).write_text(found.model_dump_json(indent=1), encoding="utf-8")
     Path(paths["report"]).write_text(html_report(found, title), encoding="utf-8")
     Path(paths["verdict"]).write_text(markdown_verdict(found), encoding="utf-8")

@@ -32,12 +32,16 @@ def evaluate(
     base: str = "",
     clean: Input[Dataset] | None = None,
     split: str = "",
+    project: str = "",
+    tracking_uri: str = "",
 ) -> bool:
     """Evaluate the model on the hold-out, and return whether it is accepted."""
     import json
+    from functools import partial
 
     from sluice_components.evaluate.show import show_metrics, show_plots, summarize
     from sluice_components.evaluate.stage import evaluate_plain
+    from sluice_components.origins.stage import validate_plain
     from sluice_components.parameter import read_metadata
 
     paths = {
@@ -54,9 +58,12 @@ def evaluate(
     search, selection = facts.get("search"), facts.get("selection")
     tuned = facts.get("threshold")
     plan = json.loads(split) if split else None
-    found = evaluate_plain(
-        paths, demands, digest, champion, title, interval, search, selection, base, tuned, plan
-    )
+    validate = None
+    if project and plan:
+        whole = json.loads(project)
+        validate = partial(validate_plain, paths["clean"], whole, plan, tracking_uri, facts)
+    details = (interval, search, selection, base, tuned, plan, validate)
+    found = evaluate_plain(paths, demands, digest, champion, title, *details)
     show_metrics(found, metrics)
     show_plots(found, classification)
     verdict.metadata.update(summarize(found))

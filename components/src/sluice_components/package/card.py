@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from sluice_package.compiled import Compilation
+from sluice_package.history import History
 
 from sluice_components.evaluation_report import (
     Evaluation,
@@ -40,6 +41,7 @@ def build_card(
         ("Inputs", _inputs(project) + _dropped(found)),
         ("Training data", _training(project, lineage["data"])),
         ("Evaluation", _evaluation(project, found)),
+        *([("Past periods", _history(found.history))] if found.history else []),
         ("Groups", _groups(found)),
         ("Limitations", _limits(project, found, warnings)),
         ("Lineage", _origin(lineage)),
@@ -60,6 +62,16 @@ def _model(project: Project, found: Evaluation, compilation: Compilation | None)
         *map(escape_markdown, found.notes),
         f"Seed: {project.seed}",
         *([] if compilation is None else [escape_markdown(compilation.describe())]),
+    )
+
+
+def _history(history: History) -> str:
+    lines = _bullets(*map(escape_markdown, history.describe()))
+    if history.proof.verdict != "Safe":
+        return lines
+    return (
+        f"{lines}\n\nA rollout can promote this model as a refit of its recipe, without a proof of"
+        " its own. The rollout's record shows which proof it had."
     )
 
 

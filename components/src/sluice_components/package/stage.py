@@ -24,6 +24,7 @@ from sluice_package.contract import Contract, PredictionInterval
 from sluice_package.digest import canonical_json
 from sluice_package.layout import (
     COMPILED,
+    HISTORY,
     OBJECTIVE,
     ROW_HASHES,
     SEGMENTS,
@@ -103,10 +104,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     variation = measure_variation(reference, inputs.model, train, project.time)
     write_atomically(to / VARIATION, variation.model_dump_json().encode())
     write_atomically(to / SPELLINGS, canonical_json(_describe_spellings(project, inputs.origin)))
-    if objective := inputs.found.objective:
-        write_atomically(to / OBJECTIVE, objective.model_dump_json().encode())
-    if segments := inputs.found.segments:
-        write_atomically(to / SEGMENTS, Segments(columns=segments).model_dump_json().encode())
+    _write_findings(inputs.found, to)
     if views := describe_views(seen):
         write_atomically(to / VIEWS, canonical_json(views.model_dump(mode="json")))
     if inputs.found.refit and (hashes := dump_row_hashes(seen, inputs.train)):
@@ -124,6 +122,7 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
         mode="json",
         exclude={
             "answers": True,
+            "history": True,
             "segments": True,
             "objective": True,
             "thresholds": True,
@@ -144,6 +143,17 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
             compilation,
         ),
     )
+
+
+def _write_findings(found: Evaluation, to: Path) -> None:
+    """Write the parts of the evaluation that have their own files."""
+    if found.objective:
+        write_atomically(to / OBJECTIVE, found.objective.model_dump_json().encode())
+    if found.segments:
+        write_atomically(to / SEGMENTS, Segments(columns=found.segments).model_dump_json().encode())
+    if found.history:
+        content = found.history.model_dump_json(exclude_defaults=True)
+        write_atomically(to / HISTORY, content.encode())
 
 
 def _describe_spellings(project: Project, origin: Origin) -> Plain:

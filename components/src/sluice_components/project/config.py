@@ -1,7 +1,8 @@
 """The project file as a whole: a frozen model with one section per concern."""
 
 import re
-from typing import Annotated, Any, Final, Self
+from datetime import timedelta
+from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
     AfterValidator,
@@ -23,13 +24,14 @@ from sluice_components.project.field_types import (
     AS_PARAMETER,
     ColumnName,
     DnsLabel,
+    Duration,
     Moment,
     Section,
     is_unset,
 )
 from sluice_components.project.quality import MAX_QUARANTINED, Quality, TableRules
 from sluice_components.project.source import Source
-from sluice_components.project.split import GroupedSplit, Reserve, Split
+from sluice_components.project.split import GroupedSplit, Reserve, Split, TemporalSplit
 from sluice_components.project.target import (
     DEFAULT_COVERAGE,
     StatedObjective,
@@ -172,6 +174,8 @@ class Project(Section):
     """Personal columns whose values are replaced with pseudonyms, using `SLUICE_PSEUDONYM_KEY`."""
     time: ColumnName | None = None
     """The timestamp column. Required for a temporal split and for `window`."""
+    label_delay: Duration | None = Field(default=None, exclude_if=lambda value: value is None)
+    """How long after a row's time its label arrives, such as `30d`. Defaults to `split.gap`."""
     window: Window | None = None
     """The time range of the rows to use. Defaults to all rows."""
     features: Features
@@ -191,6 +195,10 @@ class Project(Section):
 
     The reported metrics are those of the evaluated fit. The rows in `reserve` stay unused.
     """
+    refit_window: Literal["auto"] | Duration | None = Field(
+        default=None, exclude_if=lambda value: value is None
+    )
+    """Limits that fit to the newest days, such as `90d`. `auto` chooses them from past periods."""
     acceptance: tuple[Acceptance, ...] = ()
     """Limits on hold-out and serving metrics. A model must meet all of them to be registered."""
     serving_test: ServingTest | None = None
@@ -223,6 +231,18 @@ class Project(Section):
     def task(self) -> Task:
         """The prediction task, configured or inferred."""
         return find_task(self.target, self.columns)
+
+    @property
+    def known_after(self) -> timedelta:
+        """The time after which a row's label is known."""
+        gap = self.split.gap if isinstance(self.split, TemporalSplit) else timedelta(0)
+        return gap if self.label_delay is None else self.label_delay
+
+    @property
+    def chooses_final_fit(self) -> bool:
+        """Whether the final fit takes its window or its calendar features from the evaluation."""
+        is_open = self.refit_window is not None or self.features.calendar == "auto"
+        return bool(self.refit and self.time and is_open)
 
     @property
     def owner(self) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Container
 from enum import StrEnum
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
     BeforeValidator,
@@ -93,6 +93,13 @@ class Features(Section):
     """Columns used as categories: string, integer or boolean."""
     dates: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
     """Timestamps, encoded as a day count, year, month, day of the week and, if present, hour."""
+    calendar: Literal["full", "cyclic", "auto"] = Field(
+        default="full", exclude_if=lambda value: value == "full"
+    )
+    """`cyclic` encodes `dates` only as the day of the week and the hour.
+
+    With `auto`, the final fit of `refit` uses the encoding that did better in past periods.
+    """
     text: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
     """Free-text columns, encoded by word frequency (TF-IDF)."""
     words: int = Field(default=DEFAULT_WORDS, ge=1, exclude_if=_is_usual_number)

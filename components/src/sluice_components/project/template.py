@@ -45,6 +45,7 @@ schema:
     "mask": "#mask: [email]",
     "pseudonymize": "#pseudonymize: [customer_id]",
     "time": "time: signed_up",
+    "label_delay": "#label_delay: 30d",
     "window": "#window: {{start: 2024-01-01, end: 2025-01-01}}",
     "features": """\
 features:
@@ -64,6 +65,7 @@ estimator:
         " true}}, max_iter: 500}}}}]}}"
     ),
     "refit": "refit: true",
+    "refit_window": "#refit_window: auto",
     "acceptance": """\
 acceptance:
 - {{metric: roc_auc, minimum: 0.6}}

@@ -5,6 +5,7 @@ section does not hide errors in the others. `CHECKS` lists all checks.
 """
 
 from collections.abc import Callable, Iterator, Mapping
+from datetime import timedelta
 from difflib import get_close_matches
 from inspect import Parameter
 from typing import Any
@@ -301,6 +302,13 @@ def _check_without_time(window: Window | None, split: Split) -> Found:
         )
 
 
+def check_refit_window(window: timedelta | str | None, time: str | None, refit: bool) -> Found:
+    """Check that a fixed window can be applied. `auto` uses all rows otherwise."""
+    if isinstance(window, timedelta) and not (time and refit and window.days > 0):
+        message = "it must be at least 1d, and it needs the keys 'time' and 'refit: true'"
+        yield Problem(path=("refit_window",), code="ConflictingFields", message=message)
+
+
 def _list_features(features: Features) -> Iterator[tuple[KeyPath, str]]:
     for kind, names in features.by_use.items():
         yield from ((("features", kind, place), name) for place, name in enumerate(names))
@@ -562,6 +570,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "features"), check_features),
     (("target", "features"), check_leaks),
     (("columns", "time", "window", "split"), check_time),
+    (("refit_window", "time", "refit"), check_refit_window),
     (("columns", "target", "split"), check_owner),
     (("columns", "target", "split", "mask", "reserve"), check_reserve),
     (("columns", "entity"), _column_list_check("entity")),

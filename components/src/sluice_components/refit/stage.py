@@ -1,7 +1,8 @@
 """Fits the evaluated estimator again, on the training rows, the hold-out and the gap between them.
 
-Features and parameters are those of the evaluated fit. Only an automatic threshold is chosen again,
-because the probabilities of the final fit differ.
+Features and parameters are those of the evaluated fit. An automatic threshold is chosen again,
+because the probabilities of the final fit differ. The evaluation can choose a window and the
+calendar features.
 """
 
 from collections.abc import Iterator, Mapping
@@ -11,7 +12,12 @@ from typing import Any
 import pandas as pd
 
 from sluice_components.dataset import Dataset, read_frame, write_frame
-from sluice_components.evaluation_report import FeatureSelection, TunedThreshold, unpack_report
+from sluice_components.evaluation_report import (
+    Evaluation,
+    FeatureSelection,
+    TunedThreshold,
+    unpack_report,
+)
 from sluice_components.model_file import dump_model
 from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
@@ -25,6 +31,7 @@ from sluice_components.split.stage import select_labelled
 from sluice_components.split.target import derive_target
 from sluice_components.split_plan import SplitPlan, parse_plan, select_window
 from sluice_components.step_failure import report_permanent_failure
+from sluice_components.train.recent_rows import select_recent
 from sluice_components.train.stage import find_threshold, train
 
 Plain = dict[str, Any]
@@ -35,7 +42,8 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
     """Write the final model and the rows on which it was fitted.
 
     Args:
-        paths: The inputs `clean` and `train`, and the outputs `model` and `rows`.
+        paths: The inputs `clean`, `train` and optionally `evaluation`, and the outputs `model`
+            and `rows`, which also has the rows outside a chosen window.
         split: The plan of the step `split`.
         plan: The plan of the step `train`.
         evaluated: The metadata of the evaluated model.
@@ -46,12 +54,17 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
     Raises:
         TrainingError: The fit failed.
     """
-    plan = unpack(plan)
-    rows = _add_reviewed(_select_rows(paths["clean"], parse_plan(split)), paths["train"])
+    plan, parts = unpack(plan), parse_plan(split)
+    rows = _add_reviewed(_select_rows(paths["clean"], parts), paths["train"])
     digest = write_frame(rows, paths["rows"]).digest
     features = Features.model_validate(plan["features"])
     if selection := unpack_report(FeatureSelection, evaluated.get("selection")):
         features = features.without(selection.dropped)
+    file = paths.get("evaluation")
+    if history := file and Evaluation.model_validate_json(Path(file).read_bytes()).history:
+        features = features.model_copy(update={"calendar": history.choice.calendar})
+        days, time = history.choice.window_days, str(parts.time)
+        rows = select_recent(rows, days, time=time, classes=parts.class_column, features=features)
     chosen = {"estimator": evaluated["estimator"]} if "estimator" in evaluated else {}
     fitted = train(
         rows,

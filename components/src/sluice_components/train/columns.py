@@ -149,9 +149,11 @@ def build_day_steps() -> Steps:
     ]
 
 
-def build_calendar_steps(*, is_timed: bool) -> Steps:
+def build_calendar_steps(*, is_timed: bool, is_cyclic: bool = False) -> Steps:
     """Return steps that extract year, month, weekday and optionally hour from one date column."""
     parts = (*_CALENDAR, _HOUR) if is_timed else _CALENDAR
+    # With a single name, `attrgetter` would return a column instead of a tuple of them.
+    parts = (_CALENDAR[-1], parts[-1]) if is_cyclic else parts
     return [
         ("parts", FunctionTransformer(attrgetter(*parts))),
         ("columns", FunctionTransformer(np.column_stack)),

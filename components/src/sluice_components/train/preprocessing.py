@@ -145,9 +145,10 @@ def _build_other_columns(
 
     means = build_mean_encoder(is_regression=is_regressor(estimator), seed=seed)
     yield "means", finish([("means", means)]), list(plan.many)
-    yield "days", finish(build_day_steps()), list(plan.features.dates)
+    is_cyclic = plan.features.calendar == "cyclic"
+    yield "days", finish(build_day_steps()), [] if is_cyclic else list(plan.features.dates)
     for place, name in enumerate(plan.features.dates):
-        steps = build_calendar_steps(is_timed=name in plan.timed)
+        steps = build_calendar_steps(is_timed=name in plan.timed, is_cyclic=is_cyclic)
         yield f"date {place}", finish(steps), name
     for place, words in enumerate(plan.words):
         steps = build_text_steps(plan, words, sparse=sparse, seed=seed)

@@ -6,12 +6,19 @@ whose labels had arrived by then, and predicts the rows that follow. The file ha
 
 from datetime import date
 from enum import StrEnum
-from typing import Literal
+from typing import Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field
 
 from sluice_package.layout import HISTORY
 from sluice_package.package import ModelPackage
+
+_VERDICTS: Final = {
+    "Safe": "is Safe",
+    "Harm": "is harmful",
+    "Inconclusive": "is inconclusive",
+    None: "has no verdict",
+}
 
 
 class _Record(BaseModel):
@@ -140,6 +147,16 @@ class History(_Record):
     origins: tuple[Origin, ...] = ()
     """In time order."""
     periods: tuple[Period, ...] = ()
+
+    def describe(self) -> list[str]:
+        """Return the findings and the choices as sentences."""
+        findings = {"Refitting": self.proof, "The change of recipe": self.against_champion}
+        lines = [
+            f"{subject} {_VERDICTS[one.verdict]}: {one.message}."
+            for subject, one in findings.items()
+            if one
+        ]
+        return [*lines, *self.choice.reasons]
 
     def list_changes(self, earlier: "History") -> list[str]:
         """Return the parts of the recipe that differ, such as `parameters` or `scikit-learn`."""

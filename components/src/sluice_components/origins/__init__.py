@@ -1,0 +1,1 @@
+"""The validation of a recipe at rolling origins, which is part of the step `evaluate`."""

@@ -1,0 +1,35 @@
+"""Identifies a recipe: everything except the data that decides which model a project trains."""
+
+import platform
+from importlib.metadata import version
+from typing import Final
+
+from sluice_package.model_code import list_imports
+
+from sluice_components.environment import (
+    NEEDED_TO_PREDICT,
+    digest_json,
+    find_packages,
+    source_digest,
+)
+from sluice_components.project.config import Project, as_parameter
+
+_NOT_IN_RECIPE: Final = frozenset(
+    {"name", "register", "label_delay", "slices", "protected"}
+    | {"acceptance", "champion", "checks", "serving_test"}
+)
+"""The sections that only judge or name a model."""
+
+
+def list_parts(project: Project) -> dict[str, str]:
+    """Return the digests of the code and the parameters, and the version of each library."""
+    modules = {project.estimator.class_.partition(".")[0]}
+    if function := project.features.function:
+        modules |= {name for _, name in list_imports(function.source, later=True)}
+    stated = {k: v for k, v in as_parameter(project).items() if k not in _NOT_IN_RECIPE}
+    return {
+        "code": source_digest(),
+        "parameters": digest_json(stated),
+        "python": ".".join(platform.python_version_tuple()[:2]),
+        **{name: version(name) for name in (*NEEDED_TO_PREDICT, *find_packages(modules))},
+    }
