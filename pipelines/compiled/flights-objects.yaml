@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-d87cc344e66c
+  name: train-flights-late-a4a2e6d72a39
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-d87cc344e66c
+  displayName: train-flights-late-a4a2e6d72a39
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -49,11 +49,19 @@ spec:
               parameterType: STRING
             demands:
               parameterType: STRUCT
+            project:
+              defaultValue: ''
+              isOptional: true
+              parameterType: STRING
             split:
               defaultValue: ''
               isOptional: true
               parameterType: STRING
             title:
+              parameterType: STRING
+            tracking_uri:
+              defaultValue: ''
+              isOptional: true
               parameterType: STRING
         outputDefinitions:
           artifacts:
@@ -91,8 +99,13 @@ spec:
               dependentTasks:
               - split
               - train
+              - validate
               inputs:
                 artifacts:
+                  clean:
+                    taskOutputArtifact:
+                      outputArtifactKey: clean
+                      producerTask: validate
                   holdout:
                     taskOutputArtifact:
                       outputArtifactKey: holdout
@@ -137,9 +150,45 @@ spec:
                         - origin
                         target: late
                         time: time_hour
+                  project:
+                    runtimeValue:
+                      constant: '{"name": "flights-late", "source": {"path": "raw/flights.csv", "missing":
+                        ["", "NA", "N/A", "NaN", "nan", "NULL", "null"]}, "joins": [{"source": {"path":
+                        "raw/planes.csv", "missing": ["", "NA", "N/A", "NaN", "nan", "NULL", "null"]},
+                        "on": ["tailnum"], "columns": ["year", "seats"], "rename": {"year": "plane_year"}}],
+                        "schema": [{"name": "time_hour", "type": "timestamp", "nullable": false, "max_missing":
+                        1.0}, {"name": "carrier", "type": "string", "nullable": false, "max_missing":
+                        1.0, "categories": ["9E", "AA", "AS", "B6", "DL", "EV", "F9", "FL", "HA", "MQ",
+                        "OO", "UA", "US", "VX", "WN", "YV"]}, {"name": "flight", "type": "integer", "nullable":
+                        false, "max_missing": 1.0, "minimum": 1.0}, {"name": "origin", "type": "string",
+                        "nullable": false, "max_missing": 1.0, "categories": ["EWR", "JFK", "LGA"]}, {"name":
+                        "dest", "type": "string", "nullable": false, "max_missing": 1.0}, {"name": "hour",
+                        "type": "integer", "nullable": false, "max_missing": 1.0, "minimum": 0.0, "maximum":
+                        23.0}, {"name": "distance", "type": "integer", "nullable": false, "max_missing":
+                        1.0, "minimum": 1.0, "maximum": 6000.0}, {"name": "plane_year", "type": "integer",
+                        "nullable": true, "max_missing": 0.25, "minimum": 1940.0, "maximum": 2013.0},
+                        {"name": "seats", "type": "integer", "nullable": true, "max_missing": 0.25, "minimum":
+                        1.0, "maximum": 600.0}, {"name": "arr_delay", "type": "float", "nullable": true,
+                        "max_missing": 0.1, "minimum": -200.0, "maximum": 2000.0}], "max_quarantined":
+                        0.05, "target": {"column": "arr_delay", "above": 15.0, "name": "late"}, "entity":
+                        ["carrier", "flight"], "time": "time_hour", "window": {"start": "2013-01-01T00:00:00",
+                        "end": "2013-03-01T00:00:00"}, "features": {"numeric": ["hour", "distance", "plane_year",
+                        "seats"], "categorical": ["carrier", "origin", "dest"], "unseen": "ignore"}, "split":
+                        {"method": "temporal", "holdout": 0.2, "gap": "0s"}, "estimator": {"class": "sklearn.linear_model.LogisticRegression",
+                        "parameters": "{\"C\": 1.0, \"max_iter\": 500}"}, "acceptance": [{"metric": "roc_auc",
+                        "minimum": 0.6}, {"metric": "brier", "maximum": 0.2}], "slices": ["origin"], "protected":
+                        ["carrier"], "register": {"alias": "challenger"}, "seed": 7}'
+                  split:
+                    runtimeValue:
+                      constant: '{"split": {"method": "temporal", "holdout": 0.2, "gap": "0s"}, "time":
+                        "time_hour", "window": {"start": "2013-01-01T00:00:00", "end": "2013-03-01T00:00:00"},
+                        "seed": 7, "target": {"column": "arr_delay", "above": 15.0, "name": "late", "task":
+                        "classification"}}'
                   title:
                     runtimeValue:
                       constant: 'flights-late: evaluation'
+                  tracking_uri:
+                    componentInputParameter: pipelinechannel--tracking_uri
               retryPolicy:
                 backoffDuration: 30s
                 backoffFactor: 2.0
@@ -951,20 +1000,24 @@ spec:
               \  demands: dict[str, Any],\n    champion: str,\n    title: str,\n    evaluation: Output[Artifact],\n\
               \    metrics: Output[Metrics],\n    classification: Output[ClassificationMetrics],\n   \
               \ report: Output[HTML],\n    verdict: Output[Markdown],\n    base: str = \"\",\n    clean:\
-              \ Input[Dataset] | None = None,\n    split: str = \"\",\n) -> bool:\n    \"\"\"Evaluate\
-              \ the model on the hold-out, and return whether it is accepted.\"\"\"\n    import json\n\
-              \n    from sluice_components.evaluate.show import show_metrics, show_plots, summarize\n\
-              \    from sluice_components.evaluate.stage import evaluate_plain\n    from sluice_components.parameter\
-              \ import read_metadata\n\n    paths = {\n        \"model\": model.path,\n        \"train\"\
-              : train.path,\n        \"holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n\
-              \        \"report\": report.path,\n        \"verdict\": verdict.path,\n        \"clean\"\
-              : clean.path if clean else \"\",\n    }\n    facts = read_metadata(model)\n    digest, interval\
-              \ = facts[\"training_digest\"], facts.get(\"interval\")\n    search, selection = facts.get(\"\
-              search\"), facts.get(\"selection\")\n    tuned = facts.get(\"threshold\")\n    plan = json.loads(split)\
-              \ if split else None\n    found = evaluate_plain(\n        paths, demands, digest, champion,\
-              \ title, interval, search, selection, base, tuned, plan\n    )\n    show_metrics(found,\
-              \ metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
-              \    return bool(found.accepted)\n\n"
+              \ Input[Dataset] | None = None,\n    split: str = \"\",\n    project: str = \"\",\n    tracking_uri:\
+              \ str = \"\",\n) -> bool:\n    \"\"\"Evaluate the model on the hold-out, and return whether\
+              \ it is accepted.\"\"\"\n    import json\n    from functools import partial\n\n    from\
+              \ sluice_components.evaluate.show import show_metrics, show_plots, summarize\n    from sluice_components.evaluate.stage\
+              \ import evaluate_plain\n    from sluice_components.origins.stage import validate_plain\n\
+              \    from sluice_components.parameter import read_metadata\n\n    paths = {\n        \"\
+              model\": model.path,\n        \"train\": train.path,\n        \"holdout\": holdout.path,\n\
+              \        \"evaluation\": evaluation.path,\n        \"report\": report.path,\n        \"\
+              verdict\": verdict.path,\n        \"clean\": clean.path if clean else \"\",\n    }\n   \
+              \ facts = read_metadata(model)\n    digest, interval = facts[\"training_digest\"], facts.get(\"\
+              interval\")\n    search, selection = facts.get(\"search\"), facts.get(\"selection\")\n \
+              \   tuned = facts.get(\"threshold\")\n    plan = json.loads(split) if split else None\n\
+              \    validate = None\n    if project and plan:\n        whole = json.loads(project)\n  \
+              \      validate = partial(validate_plain, paths[\"clean\"], whole, plan, tracking_uri, facts)\n\
+              \    details = (interval, search, selection, base, tuned, plan, validate)\n    found = evaluate_plain(paths,\
+              \ demands, digest, champion, title, *details)\n    show_metrics(found, metrics)\n    show_plots(found,\
+              \ classification)\n    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
+              \n"
             env:
             - name: HOME
               value: /tmp

@@ -65,19 +65,25 @@ def format_rows(
         lines.append(sample.explain(_count_sides(result, reviewed, sample)["holdout"]))
     history = _read_history(result)
     if result.refit_rows is not None:
-        used = f"all {result.refit_rows:,} rows"
-        if refit is not None and refit.is_partial:
-            used = refit.describe("labelled rows")
-        if history and history.choice.window_days:
-            used = f"the newest {history.choice.window_days} days of {used}"
-        if project is not None and project.reserve:
-            used += " outside the reserve"
-        lines.append(
-            f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
-            "which did not see the hold-out."
-        )
+        lines.append(_describe_refit(result.refit_rows, refit, project, history))
     lines += history.describe() if history and history.origins else []
     return "\n".join([*lines, *[str(result.report)] * has_files])
+
+
+def _describe_refit(
+    rows: int, sample: RowSample | None, project: Project | None, history: History | None
+) -> str:
+    used = (
+        sample.describe("labelled rows") if sample and sample.is_partial else f"all {rows:,} rows"
+    )
+    if history and history.choice.window_days:
+        used = f"the newest {history.choice.window_days} days of {used}"
+    if project is not None and project.reserve:
+        used += " outside the reserve"
+    return (
+        f"The registered model was refitted on {used}. The metrics are from the earlier fit, "
+        "which did not see the hold-out."
+    )
 
 
 def _read_history(result: TrainingResult) -> History | None:
