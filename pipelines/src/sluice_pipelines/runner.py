@@ -154,7 +154,8 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
             ):
                 steps = LocalSteps(used, pauses=pauses)
                 finished = run_graph(graph, parameters, steps, place, on_progress)
-            return build_result(finished, place.reports, used)
+            has_libraries = "validate" in used.inline_steps
+            return build_result(finished, place.reports, None if has_libraries else used)
 
 
 def _list_ledgers(base: Path, place: Workspace, home: Path | None) -> tuple[str, ...]:

@@ -13,39 +13,42 @@ import logging
 import sys
 import warnings
 from collections import Counter
+from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import numpy as np
 import pandas as pd
+import pyarrow.parquet as pq
 from results import Row, build_parser, publish
-from simulated_installation import DAY, Installation
 from sklearn.ensemble import HistGradientBoostingClassifier
-from sluice.services.deploy.new_file import write_new_file
-from sluice.services.installation.target import Target
-from sluice.services.policy.label_options import parse_policy_options
 from sluice.services.project import write_draft
-from sluice_core.api.load import load
+from sluice.services.rehearse.history.files import TABLE
+from sluice.services.rehearse.history.installation import DAY, Installation
+from sluice.services.rehearse.history.replay import HistoryOptions, Replay
+from sluice.services.rehearse.history.table import History
+from sluice_components.project.source import Source
 from sluice_core.api.modelmonitor import Signal
+from sluice_core.api.status import NotificationStatus
+from sluice_ledger.errors import StoreError
+from sluice_ledger.interface import Ledger
 from sluice_ledger.retention import compute_needed_days
 from sluice_monitor.performance.corrections import PROVISIONAL
-from sluice_monitor.retraining.launcher import Request
-from sluice_monitor.retraining.training import carry_out
+from typing_extensions import override
 
 NAME: Final = "flights"
 START: Final = datetime(2013, 1, 1, tzinfo=UTC)
-MORNING: Final = START + timedelta(hours=5)
-"""Each day is checked after the hour of the drafted schedule, and before its first flight."""
 COLUMNS: Final = ["time", "dep_delay", "distance", "carrier", "origin", "late"]
-GOOD, BROKEN = "numeric: [dep_delay, distance]", "numeric: [distance]"
+GOOD, BROKEN = "numeric:\n  - dep_delay\n  - distance", "numeric:\n  - distance"
 CALLS: Final = (
-    *("incident.opened", "incident.worsened", "training.failed"),
-    *("rollout.waiting", "rollout.rolled_back", "rollout.failed"),
+    *("incident_opened", "incident_worsened", "training_failed"),
+    *("waiting", "rolled_back", "failed"),
 )
 """The messages that need a user. The others only inform."""
 MAX_OTHER_CALLS: Final = 6
@@ -81,6 +84,74 @@ QUICK: Final = Scenario(
 )
 
 
+@dataclass
+class SwitchedLedger:
+    """Forwards calls to a ledger. While that is down, it spools writes and fails other calls."""
+
+    ledger: Any
+    is_down: bool = False
+    spool: list[Callable[[], object]] = field(default_factory=list)
+
+    def in_namespace(self, _namespace: str) -> "SwitchedLedger":
+        """Local mode has one namespace."""
+        return self
+
+    def close(self) -> None:
+        """Leave the shared ledger open."""
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self.ledger, name)
+        if not self.is_down:
+            while self.spool:
+                self.spool.pop(0)()
+            return method
+        if name in {"append_predictions", "append_summaries", "append_labels"}:
+            return lambda records: self.spool.append(partial(method, records))
+        raise StoreError("the ledger does not respond", code="LedgerUnreachable")
+
+
+class Year(Replay):
+    """A rehearsal with a delay for each label, a warehouse that forgets, and a ledger outage."""
+
+    def __init__(
+        self, stack: ExitStack, flights: pd.DataFrame, scenario: Scenario, seed: int
+    ) -> None:
+        """Draft the project, and deploy its first model."""
+        self._flights, self._scenario = flights, scenario
+        folder = Path(stack.enter_context(TemporaryDirectory()))
+        table, project = folder / "flights.parquet", folder / "sluice.yaml"
+        select_known(flights, scenario, 0)[COLUMNS].reset_index().to_parquet(table)
+        write_draft(NAME, project, {"path": str(table)}, "late")
+        trees = f"parameters: {{max_iter: {scenario.trees}, "
+        project.write_text(project.read_text().replace("parameters: {", trees))
+        flights[COLUMNS].reset_index().to_parquet(table)
+        delay = scenario.delays[1] * DAY
+        options = HistoryOptions(
+            history=str(table), label_delay=delay, since=START, project=project, seed=seed
+        )
+        super().__init__(stack, options)
+        stack.callback(self.switch.ledger.close)
+
+    @override
+    def open_history(self, stack: ExitStack, source: Source, target: str) -> History:
+        history = super().open_history(stack, source, target)
+        waits = (self._flights["due"] - self._flights["day"]).to_numpy() * DAY.total_seconds()
+        history.label_times = history.times + waits
+        return history
+
+    @override
+    def open_ledger(self, file: Path) -> Ledger:
+        self.switch = SwitchedLedger(super().open_ledger(file))
+        return cast("Ledger", self.switch)
+
+    @override
+    def export(self) -> None:
+        history, now = self.history, self.world.now
+        oldest = (now - self._scenario.warehouse_days * DAY).timestamp()
+        is_kept = (history.label_times < now.timestamp()) & (history.times >= oldest)
+        pq.write_table(history.table.filter(is_kept), self.folder / TABLE)
+
+
 def main() -> int:
     """Play the scenario, then print and save the results."""
     parser = build_parser(__doc__)
@@ -91,14 +162,14 @@ def main() -> int:
     warnings.simplefilter("ignore")
     flights = read_flights(scenario, np.random.default_rng(given.seed))
     with ExitStack() as stack:
-        project = Path(stack.enter_context(TemporaryDirectory())) / NAME / "sluice.yaml"
-        site = Installation(stack, project, flights[flights["day"] >= 0], MORNING, given.seed)
-        set_up(site, project, flights, scenario)
+        year = Year(stack, flights, scenario, given.seed)
         days = pd.DataFrame(
-            [play_day(site, flights, scenario, day, given.trace) for day in range(scenario.days)]
+            [play_day(year, scenario, day, given.trace) for day in range(scenario.days)]
         )
-        rows, claims = judge(site, scenario, days)
-        print_accuracy(site, flights, scenario)
+        served = year.site.state.served
+        flights = flights.assign(prediction=served.predictions, revision=served.models)
+        rows, claims = judge(year.site, flights.dropna(subset="revision"), scenario, days)
+        print_accuracy(flights, scenario)
     status = publish("production-year", given, rows, claims)
     return status or int(not all(claims.values()))
 
@@ -129,50 +200,20 @@ def select_known(flights: pd.DataFrame, scenario: Scenario, day: int) -> pd.Data
     return flights[(flights["due"] <= day) & (flights["day"] >= day - scenario.warehouse_days)]
 
 
-def export(site: Installation, flights: pd.DataFrame, scenario: Scenario, day: int) -> None:
-    """Write the warehouse's table."""
-    known = select_known(flights, scenario, day)
-    known[COLUMNS].reset_index().to_parquet(site.workspace.with_name("flights.parquet"))
-
-
-def set_up(site: Installation, project: Path, flights: pd.DataFrame, scenario: Scenario) -> None:
-    """Follow the guide to retraining, and enable the drafted schedule."""
-    export(site, flights, scenario, 0)
-    write_draft(NAME, project, {"path": str(project.with_name("flights.parquet"))}, "late")
-    trees = f"parameters: {{max_iter: {scenario.trees}, "
-    project.write_text(project.read_text().replace("parameters: {", trees))
-    first, file = Request(uri=f"models:/{NAME}@challenger"), project.with_name("deployment.yaml")
-    carry_out(first, site.launcher.options)
-    policy = parse_policy_options(f"{scenario.delays[1]}d")
-    target = Target(home=site.home.root)
-    write_new_file(target, NAME, file, site.workspace, None, project=project, **policy)
-    carry_out(first, site.launcher.options)
-    file.write_text(file.read_text().replace("# schedule:", "schedule:"))
-    site.home.apply(load(file))
-    site.start()
-    site.run_until(MORNING + timedelta(seconds=1))
-
-
-def play_day(
-    site: Installation,
-    flights: pd.DataFrame,
-    scenario: Scenario,
-    day: int,
-    trace: bool,
-) -> Row:
+def play_day(year: Year, scenario: Scenario, day: int, trace: bool) -> Row:
     """Serve a day's flights, and return what Sluice reports at its end."""
-    project, heard = site.launcher.options.file, len(site.messages)
+    site = year.site
+    project, heard = year.launcher.project, len(site.state.messages)
     swap = (
         (GOOD, BROKEN)
         if day >= scenario.broken_from and not _find_stop(list_calls(site), scenario)
         else (BROKEN, GOOD)
     )
     project.write_text(project.read_text().replace(*swap))
-    site.switch.is_down = day in scenario.outage
-    export(site, flights, scenario, day)
-    site.submit(flights["late"][(flights["due"] == day) & (flights["day"] >= 0)])
-    site.run_until(MORNING + (day + 1) * DAY)
-    site.store.expire(compute_needed_days(scenario.delays[1] * DAY) * DAY)
+    year.switch.is_down = day in scenario.outage
+    site.run_until(START + day * DAY + timedelta(hours=5))  # after the hour of the schedule
+    site.run_until(START + (day + 1) * DAY)
+    year.switch.ledger.expire(compute_needed_days(scenario.delays[1] * DAY) * DAY)
     rollout, findings = site.rollout, site.findings
     decay = next((one for one in findings.conditions if one.type == Signal.DECAY), None)
     weights = site.world.routes.weights
@@ -180,7 +221,7 @@ def play_day(
     row = {
         "day": day,
         "phase": rollout.phase,
-        "stable": rollout.stable.name,
+        "stable": site.state.uris[rollout.stable.name],
         "is_routed": rollout.phase == "Progressing" or weights.get(rollout.stable.name) == 100,
         "state": findings.state,
         "decay": decay and decay.status,
@@ -190,19 +231,19 @@ def play_day(
     if trace:
         said = rollout.message, findings.message, findings.retraining
         print(*row.values(), rollout.stable.model, *said, sep=" | ", flush=True)
-        for one in site.messages[heard:]:
-            print("  >>", one["type"], one["data"]["reason"], one["data"]["message"], flush=True)
+        for one in list(site.state.messages.values())[heard:]:
+            print("  >>", one.type, one.reason, one.message, flush=True)
     return row
 
 
 def judge(
-    site: Installation, scenario: Scenario, days: pd.DataFrame
+    site: Installation, served: pd.DataFrame, scenario: Scenario, days: pd.DataFrame
 ) -> tuple[list[Row], dict[str, bool]]:
     """Return the messages that need a user, and the claims."""
-    served = pd.concat(site.served)
-    expected = {name: one.reference.performance for name, one in site.models.items()}
-    losses = {name: one.loss for name, one in expected.items() if one}
-    served["excess"] = (served["prediction"] != served["late"]) / served["revision"].map(losses)
+    references = {uri: site.load(uri).batch.reference for uri in served["revision"].unique()}
+    losses = {uri: one.performance.loss for uri, one in references.items() if one.performance}
+    is_wrong = served["prediction"] != served["late"]
+    served = served.assign(excess=is_wrong / served["revision"].map(losses))
     calls = list_calls(site)
     claims = {}
     for start, _ in scenario.shifts:
@@ -222,9 +263,7 @@ def judge(
         (first or {})["cause"] = "decay"
     if stop := _find_stop(calls, scenario):
         stop["cause"] = "broken project"
-    has_served = any(
-        "dep_delay" not in site.models[one].reference.inputs for one in served["revision"].unique()
-    )
+    has_served = any("dep_delay" not in one.inputs for one in references.values())
     claims["the broken release is stopped before it serves"] = bool(stop) and not has_served
     others = sum(one["cause"] == "other" for one in calls)
     claims[f"{others} other messages need a user, at most {MAX_OTHER_CALLS}"] = (
@@ -237,14 +276,14 @@ def judge(
     early, last = days["bytes"].iloc[[len(days) * 3 // 4, -1]] / 2**20
     words = f"the state directory grows from {early:.1f} to {last:.1f} MiB in the last quarter"
     claims[words] = last <= 1.1 * early
-    promoted = sum(one["type"].endswith("promoted") for one in site.messages) - 1
+    promoted = sum(one.type == "promoted" for one in site.state.messages.values()) - 1
     claims[f"{promoted} retrained models are promoted, in {len(served):,} requests"] = promoted > 0
     return calls, claims
 
 
-def print_accuracy(site: Installation, flights: pd.DataFrame, scenario: Scenario) -> None:
+def print_accuracy(flights: pd.DataFrame, scenario: Scenario) -> None:
     """Print each month's accuracy, beside what the labels and the inputs would have allowed."""
-    served = pd.concat(site.served)
+    served = flights.dropna(subset="revision")
     inputs = pd.get_dummies(flights[COLUMNS[1:-1]])
 
     def score(learned: pd.DataFrame, tested: pd.DataFrame) -> float:
@@ -268,22 +307,17 @@ def print_accuracy(site: Installation, flights: pd.DataFrame, scenario: Scenario
 
 def list_calls(site: Installation) -> list[Row]:
     """Return the messages so far that need a user."""
-    return [_describe(one) for one in site.messages if one["type"].endswith(CALLS)]
+    return [_describe(one) for one in site.state.messages.values() if one.type in CALLS]
 
 
 def _find_stop(calls: list[Row], scenario: Scenario) -> Row | None:
-    stops = (one for one in calls if one["type"] in {"training.failed", "rollout.rolled_back"})
+    stops = (one for one in calls if one["type"] in {"training_failed", "rolled_back"})
     return next((one for one in stops if one["day"] > scenario.broken_from), None)
 
 
-def _describe(message: dict[str, Any]) -> Row:
-    kind = message["type"].removeprefix("dev.sluice.")
-    return {
-        "day": (datetime.fromisoformat(message["time"]) - START).days,
-        "type": kind,
-        "reason": message["data"]["reason"],
-        "cause": "other",
-    }
+def _describe(message: NotificationStatus) -> Row:
+    day = ((message.time or START) - START).days
+    return {"day": day, "type": message.type, "reason": message.reason, "cause": "other"}
 
 
 def check_day(status: Any, served: pd.DataFrame, scenario: Scenario) -> str:

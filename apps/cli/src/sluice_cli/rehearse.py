@@ -3,6 +3,7 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import typer
 from rich.progress import (
@@ -21,6 +22,9 @@ from sluice.services.rehearse.report import COLUMNS, RehearsalReport, format_row
 
 from sluice_cli.options import Output
 from sluice_cli.output import PlainConsole, console, err_console, print_json
+
+if TYPE_CHECKING:
+    from sluice.services.rehearse.history.replay import HistoryOptions
 
 INTERRUPTED_EXIT_CODE = 130
 MIN_WIDTH = 120
@@ -43,6 +47,38 @@ def run_rehearsal(file: Path, options: RehearseOptions, html: Path | None, outpu
         _print_report(report)
     if not finished:
         raise typer.Exit(INTERRUPTED_EXIT_CODE)
+
+
+def run_history(
+    options: "HistoryOptions", served: Path | None, html: Path | None, output: Output
+) -> None:
+    """Play a history, write the requested files and print the report."""
+    from sluice.services.rehearse.history.replay import play_history  # noqa: PLC0415 - slow to import
+
+    for file in filter(None, (served, html)):  # fail now instead of after minutes
+        if (
+            file.is_dir()
+            or not file.parent.is_dir()
+            or file.resolve() == Path(options.history).resolve()
+        ):
+            raise typer.BadParameter(
+                f"cannot write {file}; name another file in an existing folder"
+            )
+    report = play_history(options, show_count)
+    if served:
+        report.served.to_parquet(served, index=False)
+    if html:
+        report.write_page(html)
+    for file in filter(None, (served, html)):
+        err_console.print(f"wrote {file}")
+    if output is Output.JSON:
+        print_json(report.details)
+        return
+    table = Table("policy", report.details["metric"], box=None, padding=(0, 2, 0, 0))
+    for row in report.list_rows():
+        table.add_row(*row)
+    console.print(table)
+    console.print(report.details["summary"], soft_wrap=True)
 
 
 def _run_trials(rehearsal: Rehearsal) -> bool:

@@ -17,6 +17,7 @@ from ._monitoring_results import MonitorReport as MonitorReport
 from ._monitoring_results import Retraining as Retraining
 from ._operation_results import Backup as Backup
 from ._operation_results import Diagnosis as Diagnosis
+from ._operation_results import HistoryRehearsal as HistoryRehearsal
 from ._operation_results import Impact as Impact
 from ._operation_results import Rehearsal as Rehearsal
 from ._operation_results import Restoration as Restoration

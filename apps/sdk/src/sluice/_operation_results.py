@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from sluice.services.doctor.result import CheckResult
+    from sluice.services.rehearse.history.report import HistoryReport
     from sluice.services.rehearse.report import RehearsalReport
 
 _OUTCOMES = {"rolled_back": "RolledBack", "promoted": "Promoted", "paused": "Paused"}
@@ -68,6 +69,33 @@ class Rehearsal:
         table = format_table(COLUMNS, map(format_row, self._report.samples))
         texts = _format_paragraphs([self.details["setting"], *self.details["advice"]])
         return format_card(f"Rehearsal of {self.name}", {}, table, texts)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, eq=False)
+class HistoryRehearsal:
+    """What clients would have got during a history.
+
+    Attributes:
+        loss: The loss of `sluice`, of `never` retraining and of `always` retraining.
+        promotions: The number of promoted models, not counting the first.
+        served: The `time`, `label`, `prediction`, `confidence` and `model` of each served row.
+        details: All results, with the keys of `sluice rehearse --history -o json`.
+    """
+
+    loss: Mapping[str, float | None]
+    promotions: int
+    served: "pd.DataFrame" = field(repr=False)
+    details: Mapping[str, Any] = field(repr=False)
+    _report: "HistoryReport" = field(repr=False)
+
+    @public
+    def to_html(self, path: PathLike) -> None:
+        """Write a self-contained page with a plot of the losses over time."""
+        self._report.write_page(make_absolute(path))
+
+    def _repr_html_(self) -> str:
+        table = format_table(("policy", self.details["metric"]), self._report.list_rows())
+        return format_card("Rehearsal", {}, table, _format_paragraphs([self.details["summary"]]))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)

@@ -2,8 +2,9 @@
 
 import os
 from collections.abc import Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import asdict, replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from enum import StrEnum
 from numbers import Integral, Real
 from pathlib import Path
@@ -15,6 +16,7 @@ from sluice._durations import Seconds, to_seconds
 from sluice._operation_results import (
     Backup,
     Diagnosis,
+    HistoryRehearsal,
     Impact,
     Rehearsal,
     Restoration,
@@ -40,6 +42,9 @@ _REHEARSE: Final = {"--candidate": "candidates"} | {
         *("rate", "error_rate", "slow_rate", "accuracy", "disagreement", "mean_error"),
         *("prevalence", "recall", "auc", "label_delay", "prometheus", "jobs"),
     )
+}
+_HISTORY: Final = {"--label-delay": "label_delay"} | {
+    f"--{name}": name for name in ("target", "time", "since", "project", "keep")
 }
 _IMPACT: Final = {"--file": "projects"} | {
     f"--{name}": name for name in ("to", "registry", "home", "namespace", "workspace")
@@ -147,6 +152,67 @@ class Operations(ClientBase):
             name=report.name,
             warnings=tuple(text for is_warning, text in report.advices if is_warning),
             details=report.to_dict(),
+            _report=report,
+        )
+
+    @public
+    def rehearse_history(
+        self,
+        history: PathLike,
+        *,
+        target: str = "",
+        time: str = "",
+        label_delay: str | timedelta = defaults.LABEL_DELAY,
+        since: datetime | None = None,
+        project: PathLike | None = None,
+        deployment: PathLike | Mapping[str, Any] | None = None,
+        rate: float = defaults.RATE,
+        seed: int = defaults.SEED,
+        keep: PathLike | None = None,
+        progress: bool = False,
+    ) -> HistoryRehearsal:
+        """Play a labelled table through training and rollouts on a simulated clock.
+
+        Args:
+            history: The path or URL of the table.
+            target: The column to predict. Defaults to that of the project.
+            time: The column with each row's time. Defaults to that of the project.
+            label_delay: The delay until a label arrives, such as `30d`.
+            since: When serving starts. Defaults to a quarter into the rows.
+            project: The project file. By default, one is drafted.
+            deployment: The name, file or dict of a ModelDeployment. By default, one is drafted.
+            rate: The simulated requests per second for gates on errors and latency.
+            seed: The random seed of the traffic.
+            keep: A folder for checkpoints, from which an interrupted call resumes.
+            progress: Whether to print the progress to standard error.
+
+        Raises:
+            InvalidInputError: The table, the project, the deployment or an argument is invalid.
+            NotFoundError: A file does not exist.
+        """
+        from sluice.services.rehearse.history.replay import HistoryOptions, play_history
+        from sluice.services.rehearse.policy import read_policy
+        from sluice.services.rehearse.rehearsal import log_count
+
+        with translate_errors(_HISTORY), show_progress(is_shown=progress):
+            options = HistoryOptions(
+                history=to_location(history, "history"),
+                target=target,
+                time=time,
+                label_delay=label_delay,
+                since=since,
+                project=make_absolute(project) if project else None,
+                policy=read_policy(_to_source(deployment), self._target) if deployment else None,
+                keep=make_absolute(keep) if keep else None,
+                rate=_to_number(rate, "rate"),
+                seed=_to_count(seed, "seed"),
+            )
+            report = play_history(options, lambda *work: nullcontext(log_count(*work)))
+        return HistoryRehearsal(
+            loss=report.details["loss"],
+            promotions=report.details["promotions"],
+            served=report.served,
+            details=report.details,
             _report=report,
         )
 

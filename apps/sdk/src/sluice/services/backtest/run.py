@@ -127,19 +127,20 @@ def run_backtest(
     return submit(place.ledger, trial, rows, place.actor)
 
 
+def build_interface(package: ModelPackage) -> ModelInterface:
+    """Return what the server of a package reports to the operator."""
+    plain = describe_interface(
+        package.contract,
+        package.profile,
+        segments=read_segments(package),
+        has_views=package.views is not None,
+        objective=read_objective(package),
+    )
+    return ModelInterface.model_validate(plain | {"digest": package.digest})
+
+
 def _compare(spec: Spec, stable: ModelPackage, candidate: ModelPackage) -> ModelComparison:
-    interfaces = {
-        one.digest: ModelInterface.model_validate(
-            describe_interface(
-                one.contract,
-                one.profile,
-                segments=read_segments(one),
-                has_views=one.views is not None,
-                objective=read_objective(one),
-            )
-        )
-        for one in (stable, candidate)
-    }
+    interfaces = {one.digest: build_interface(one) for one in (stable, candidate)}
     return compare_models(interfaces.__getitem__, spec, stable.digest, candidate.digest)
 
 

@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import sys
+from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
@@ -33,9 +34,14 @@ _log = partial(print, file=sys.stderr)
 
 
 def carry_out(given: argparse.Namespace, request: Request) -> Report:
-    """Run the backtest, and report a failure unless it has stored a result."""
+    """Run the backtest of a request."""
+    return report_backtest(partial(_run, given, json.loads(request.backtest)))
+
+
+def report_backtest(run: Callable[[], BacktestResult]) -> Report:
+    """Run a backtest, and report a failure unless it has stored a result."""
     try:
-        result = _run(given, json.loads(request.backtest))
+        result = run()
     except KNOWN_ERRORS as error:
         message = getattr(error, "without_data", "") or format_message(error)
         return Report(state=TrainingState.FAILED, message=message)

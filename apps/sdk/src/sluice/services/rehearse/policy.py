@@ -22,6 +22,8 @@ class Policy:
     """The spec with gate templates and defaults applied."""
     text: str
     """The ModelDeployment in YAML, for the report."""
+    project: Path | None = None
+    """The project file that `spec.retraining` names."""
 
 
 def read_policy(source: Path | str | Mapping[str, Any], target: Target) -> Policy:
@@ -39,7 +41,11 @@ def read_policy(source: Path | str | Mapping[str, Any], target: Target) -> Polic
         document = deployment.model_dump(mode="json", by_alias=True, exclude_unset=True)
         text = yaml.safe_dump(document, sort_keys=False)
     spec = _resolve_spec(target, deployment.spec, templates)
-    return Policy(deployment=deployment, spec=spec, text=text)
+    folder = source.parent if isinstance(source, Path) else Path()
+    project = (
+        folder / spec.retraining.project if spec.retraining and spec.retraining.project else None
+    )
+    return Policy(deployment=deployment, spec=spec, text=text, project=project)
 
 
 def _find_applied(name: str, target: Target) -> ModelDeployment:

@@ -1,0 +1,1 @@
+"""`sluice rehearse --history`: plays a table through retraining on a simulated clock."""
