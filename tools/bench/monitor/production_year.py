@@ -211,8 +211,8 @@ def play_day(year: Year, scenario: Scenario, day: int, trace: bool) -> Row:
     )
     project.write_text(project.read_text().replace(*swap))
     year.switch.is_down = day in scenario.outage
-    site.run_until(START + day * DAY + timedelta(hours=5))  # after the hour of the schedule
-    site.run_until(START + (day + 1) * DAY)
+    for hours in (5, 23.9, 24):  # each period begins with a pass, and the schedule is due at 4:00
+        site.run_until(START + timedelta(days=day, hours=hours))
     year.switch.ledger.expire(compute_needed_days(scenario.delays[1] * DAY) * DAY)
     rollout, findings = site.rollout, site.findings
     decay = next((one for one in findings.conditions if one.type == Signal.DECAY), None)
