@@ -95,6 +95,10 @@ spec:
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
                         type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
+                        type: boolean
                       approvals:
                         description: Required approvals by role.
                         type: object
@@ -182,6 +186,10 @@ spec:
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
                         type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
+                        type: boolean
                       approvals:
                         description: Required approvals by role.
                         type: object
@@ -268,6 +276,10 @@ spec:
                         type: boolean
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
+                        type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
                         type: boolean
                       approvals:
                         description: Required approvals by role.

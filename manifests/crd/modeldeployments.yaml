@@ -716,6 +716,10 @@ spec:
                               type: string
                               default: Proceed
                               enum: *id001
+                            ownProof:
+                              description: Whether each model needs its own proof. By default, a routine
+                                refit under `retraining` passes on the proof of its recipe.
+                              type: boolean
                       x-kubernetes-validations:
                       - rule: '[has(self.setWeight), has(self.mirror), has(self.pause), has(self.analysis),
                           has(self.approval), has(self.preview), has(self.backtest)].exists_one(set, set)'
@@ -1753,8 +1757,8 @@ spec:
                       - NewParameters
                     maxItems: 6
                   schedule:
-                    description: Cron schedule in UTC, for example `30 4 * * 1`. Missed times result in
-                      a single run.
+                    description: Cron schedule in UTC, for example `30 4 * * 1`, or `auto` for the interval
+                      that training recommends. Missed times result in a single run.
                     type: string
                     maxLength: 128
                   minInterval:
@@ -1814,7 +1818,7 @@ spec:
                 - rule: has(self.project) || has(self.cronJob)
                   message: 'there is nothing to run; set project: sluice.yaml in local mode, or cronJob:
                     NAME in a cluster'
-                - rule: '!has(self.schedule) || self.schedule.matches(''(?i)^([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?(,([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?)*
+                - rule: '!has(self.schedule) || self.schedule == ''auto'' || self.schedule.matches(''(?i)^([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?(,([*]|([0-5]?[0-9])(-([0-5]?[0-9]))?)(/[1-9][0-9]?)?)*
                     +([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[1-9][0-9]?)?(,([*]|([01]?[0-9]|2[0-3])(-([01]?[0-9]|2[0-3]))?)(/[1-9][0-9]?)?)*
                     +([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[1-9][0-9]?)?(,([*]|(0?[1-9]|[12][0-9]|3[01])(-(0?[1-9]|[12][0-9]|3[01]))?)(/[1-9][0-9]?)?)*
                     +([*]|(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/[1-9][0-9]?)?(,([*]|(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0?[1-9]|1[0-2]|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/[1-9][0-9]?)?)*
@@ -4559,6 +4563,9 @@ spec:
                     description: Why the model still serves despite proven harm.
                     type: string
                     maxLength: 4096
+                  isRefit:
+                    description: Whether the promotion rested on the proof of the model's recipe.
+                    type: boolean
                   scoring:
                     description: The comparison with the previous model on requests after the promotion.
                     type: object
@@ -4696,6 +4703,10 @@ spec:
                 description: The revision of the last Retry, for which earlier rollbacks no longer count.
                 type: string
                 maxLength: 128
+              refitsWithdrawnAt:
+                description: When a refit was proven harmful, which withdrew the proof of its recipe.
+                type: string
+                format: date-time
               lastAction:
                 description: The last executed RolloutAction.
                 type: string
@@ -5007,6 +5018,15 @@ spec:
                       type: string
                       maxLength: 4096
                     maxItems: 12
+                  refit:
+                    description: Routine if the candidate passes on its recipe's proof. Else Unusual,
+                      Unproven or Excluded.
+                    type: string
+                    maxLength: 128
+                  refitMessage:
+                    description: The recipe's proof, or why the candidate needs its own.
+                    type: string
+                    maxLength: 4096
               backtestGates:
                 description: The effective gates as JSON, while the rollout waits for the monitor to run
                   a backtest.

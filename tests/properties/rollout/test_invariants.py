@@ -32,6 +32,7 @@ INVARIANTS = {
     "stable serves while a finding waits": {"10 withheld": 20, "10 returned": 2, "10 flapping": 2},
     "late harm is undone once, or explained": {"11 automatic undo": 20, "11 late harm": 5},
     "the previous model scores requests only between rollouts": {"11 scoring": 200},
+    "only a routine refit is promoted on the proof of its recipe": {"12 refit": 5},
     "a record replays to an equal decision": {"9 replay": 100},
     "a rollback needs only the router": {"only the router": 10},
     "no weight rises during a rollback": {"rollback": 400},

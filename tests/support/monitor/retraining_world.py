@@ -151,11 +151,14 @@ class RetrainingWorld(Deployed):
     def change(self, **inputs: str | int) -> None:
         self.launcher.inputs = (self.launcher.inputs or Fingerprints()).model_copy(update=inputs)
 
-    def end_training(self, state: str = "Succeeded", version: int = 0) -> RetrainingView:
+    def end_training(
+        self, state: str = "Succeeded", version: int = 0, **more: Any
+    ) -> RetrainingView:
         (task,) = self.launcher.running
         self.launcher.reports[task.request.name] = Report(
             state=TrainingState(state),
             model=self.revision(version)["uri"] if version else "",
             fingerprints=self.launcher.inputs,
+            **more,
         )
         return self.advance()

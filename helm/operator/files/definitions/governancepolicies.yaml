@@ -97,6 +97,10 @@ spec:
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
                         type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
+                        type: boolean
                       approvals:
                         description: Required approvals by role.
                         type: object
@@ -184,6 +188,10 @@ spec:
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
                         type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
+                        type: boolean
                       approvals:
                         description: Required approvals by role.
                         type: object
@@ -270,6 +278,10 @@ spec:
                         type: boolean
                       qualityGate:
                         description: Whether the rollout must enforce a gate on prediction quality.
+                        type: boolean
+                      ownProof:
+                        description: Whether each model needs its own proof, even a routine refit of a
+                          proven recipe.
                         type: boolean
                       approvals:
                         description: Required approvals by role.

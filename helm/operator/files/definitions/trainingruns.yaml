@@ -215,6 +215,11 @@ spec:
                 description: The registered version, as `models:/NAME/VERSION`.
                 type: string
                 maxLength: 512
+              everyDays:
+                description: The days between refits that its validation on history recommends, or 0 without
+                  one.
+                type: integer
+                minimum: 0
               attempt:
                 description: The deployment's last attempt before the run. Later ones may be for the new
                   model.

@@ -76,6 +76,10 @@ class Forecaster:
         steps = enumerate(self.spec.strategy.plan) if get_step(self.spec, self.status) else ()
         return {at: one.analysis for at, one in steps if one.analysis and at >= self.status.step}
 
+    @property
+    def _is_refit(self) -> bool:
+        return any(one.is_refit for one in self.status.gates.values())
+
     @cached_property
     def _waits(self) -> Mapping[str, Plain]:
         return {one["name"]: one["wait"] for one in self.gates if "wait" in one}
@@ -103,6 +107,8 @@ class Forecaster:
         """When the samples stopped, for each awaited gate that they no longer reach."""
         status, found = self.status, {}
         if status.pause or status.blind_since or status.interruption or not status.step_since:
+            return {}
+        if self._is_refit:  # its steps end without more data
             return {}
         for name in filter(self._is_counting, self._waits):
             arrivals, maturity = self._arrivals[name], status.gates[name].test.maturity or 0
@@ -175,6 +181,7 @@ class Forecaster:
         """Return the field `forecast`, unless the end of the current step is unknown."""
         status, holds = self.status, self.status.holds
         is_held = any(h.blocking and (h.needs_user or h.kind not in _PASSING) for h in holds)
+        is_held = is_held or self._is_refit
         if is_held or self._silent or status.pause or not get_step(self.spec, status):
             return None
         durations, ahead = list[tuple[float, bool]](), defaultdict[str, float](float)

@@ -257,6 +257,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         steady_since=parse_optional_time(plain.get("steadySince")),
         rejected=tuple(plain.get("rejected", ())),
         retried=plain.get("retried", ""),
+        refits_withdrawn_at=parse_optional_time(plain.get("refitsWithdrawnAt")),
         last_action=plain.get("lastAction", ""),
         history=tuple(_parse_attempt(past) for past in plain.get("history", ())),
         message=restore_message(
@@ -319,6 +320,7 @@ def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
         harm_proven=plain.get("harmProven", False),
         undo_attempt=plain.get("undoAttempt", 0),
         obstacle=plain.get("obstacle", ""),
+        is_refit=plain.get("isRefit", False),
         scoring=_parse_scoring(plain["scoring"]) if plain.get("scoring") else None,
     )
 

@@ -15,7 +15,7 @@ from sluice_core.api.holds import MAX_HOLDS, Hold, build_change_hold
 from sluice_core.api.recording import INPUTS_RECORDED
 from sluice_core.api.status import MAX_BACKTEST_NOTES, MAX_SHOWN_SEGMENTS, RegistryStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
-from sluice_core.backtest import WAITING
+from sluice_core.backtest import WAITING, RefitCheck
 from sluice_core.message import Message, get_code
 from sluice_core.phase import DEGRADED, Outcome, Phase
 from sluice_core.text import format_message, to_one_line
@@ -55,6 +55,7 @@ from sluice_operator.rollout.gates import (
     format_findings,
     with_baseline,
 )
+from sluice_operator.rollout.refits import get_refit
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.rejections import VERSION_REJECTED
@@ -126,7 +127,11 @@ class StatusView:
         )
         reports = external.registry, external.notifications, external.stream, external.governance
         backtests = (one.backtest.facts.at for one in self.status.gates.values() if one.backtest)
-        waits = get_code(self.status.message) == WAITING, next(backtests, None)
+        waits = (
+            get_code(self.status.message) == WAITING,
+            next(backtests, None),
+            get_refit(self.status),
+        )
         idle = find_gates_without_requests(self.spec, self.status, self.seen.now)
         holds = tuple((one.key, one.blocking, one.actions) for one in self.status.holds)
         return (*facts, *waits, holds, idle, weight, external.backend, *reports, *failures, *texts)
@@ -192,6 +197,7 @@ class StatusView:
             "steadySince": _optional(status.steady_since),
             "rejected": list(status.rejected) or None,
             "retried": status.retried or None,
+            "refitsWithdrawnAt": _optional(status.refits_withdrawn_at),
             "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
             "gates": forecaster.list_gates() or before.get("gates"),
@@ -239,7 +245,7 @@ class StatusView:
             "submission": found.facts.submission,
             "at": format_timestamp(found.facts.at),
             "notes": list(map(format_message, found.facts.notes[:MAX_BACKTEST_NOTES])),
-        }
+        } | (_refit(found.refit) if found.refit else {})
 
     def _keep_checks(self, body: Object) -> tuple[Condition, ...]:
         """Return the conditions, plus the last attempt's checks if they are about this model."""
@@ -469,6 +475,11 @@ def _interruption(status: Status) -> Plain | None:
     )
 
 
+def _refit(check: RefitCheck) -> Plain:
+    message = format_message(f"The candidate {check.describe()}")
+    return {"refit": check.result.value, "refitMessage": message}
+
+
 def _follow_up(status: Status) -> Plain | None:
     if (one := status.follow_up) is None:
         return None
@@ -482,6 +493,7 @@ def _follow_up(status: Status) -> Plain | None:
             "harmProven": one.harm_proven or None,
             "undoAttempt": one.undo_attempt or None,
             "obstacle": format_message(one.obstacle) or None,
+            "isRefit": one.is_refit or None,
             "scoring": one.scoring and _scoring(one.scoring),
         }
     )

@@ -9,6 +9,7 @@ from sluice_judge.backtest import proves_change
 from sluice_operator.rollout.anchor_gates import name_anchor_gate
 from sluice_operator.rollout.backtest import find_required_gates
 from sluice_operator.rollout.gates import get_gate_state
+from sluice_operator.rollout.quality import describe_inherited_proof
 from sluice_operator.rollout.status import Status
 
 
@@ -24,6 +25,8 @@ def choose_anchor(spec: Spec, status: Status, outcome: Outcome) -> Revision | No
         return next((one.anchor for one in earlier if one.outcome is Outcome.PROMOTED), None)
     if spec.strategy.backtest is None or status.candidate == status.anchor:
         return None
+    if describe_inherited_proof(spec, status):  # each refit starts afresh, so no losses add up
+        return status.anchor
     gates = find_required_gates(spec)
     main = next((gate for gate in gates if gate.on_harm is not OnHarm.PAUSE), None)
     names = (name for gate in gates for name in (gate.name, name_anchor_gate(gate.name)))

@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 from sluice_core.api.metric import Metric
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.backtest import Backtest
+from sluice_core.backtest import Backtest, RefitCheck, RefitResult
 from sluice_core.message import Message
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.text import format_count
@@ -29,6 +29,7 @@ from sluice_operator.rollout.backtest import (
     list_backtest_gates,
     list_outcomes,
 )
+from sluice_operator.rollout.concerns import find_concerns
 from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.status import GateBacktest, Status
 
@@ -46,6 +47,7 @@ class BacktestFinding:
     verdict: str
     """A `Verdict`, or `TRADE_OFF`."""
     reason: str
+    refit: RefitCheck | None = None
 
     @property
     def message(self) -> Message:
@@ -54,6 +56,9 @@ class BacktestFinding:
         result = "found a trade-off" if self.verdict == TRADE_OFF else f"is {self.verdict}"
         result = "proved harm" if self.verdict == Verdict.HARM else result
         text = f"The backtest{labels} {result}: {self.reason.removesuffix('.')}"
+        if self.refit:
+            refit = f"The candidate {self.refit.describe()}"
+            text = f"{text}. {refit}" if self.facts.labels else refit
         return Message("Backtested", text, verdict=self.verdict, labels=self.facts.labels)
 
 
@@ -67,7 +72,13 @@ def summarize_backtest(spec: Spec, status: Status) -> BacktestFinding | None:
     reason = _give_reason(name, found[name]) if name else "no enforced gate uses labels"
     if verdict == Verdict.SAFE and any(one.obstacle == UNTRUSTED for one in found.values()):
         verdict, reason = Verdict.INCONCLUSIVE.value, UNTRUSTED  # a user has waived its gates
-    return BacktestFinding(next(iter(found.values())).facts, verdict, reason)
+    first = next(iter(found.values()))
+    refit = first.refit or first.facts.refit
+    if refit and refit.result is RefitResult.ROUTINE and (concerns := find_concerns(spec, status)):
+        gate, concern = next(iter(concerns.items()))
+        why = f"gate {gate} {FINDINGS[concern]}"
+        refit = replace(refit, result=RefitResult.UNUSUAL, reason=why)
+    return BacktestFinding(first.facts, verdict, reason, refit)
 
 
 def _give_reason(name: str, found: GateBacktest) -> str:

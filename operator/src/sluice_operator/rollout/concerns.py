@@ -8,9 +8,11 @@ from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, OnInconclusive, Spe
 from sluice_core.message import Message
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Verdict
+from sluice_judge.backtest import count_labels
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import can_tally
 from sluice_judge.hypothesis import ACCURACY
+from sluice_judge.late_harm import SUSPICIOUS_E
 from sluice_judge.pair_evidence import FINDINGS, LIMIT_CONCERNS, Concern, PairEvidence
 from sluice_judge.pairs.assessment import assess, describe_recent_loss
 from sluice_judge.pairs.measures import MEASURES
@@ -38,8 +40,18 @@ def get_concern(gate: Gate, state: GateState | None) -> Concern | None:
     if state.doubt:
         return state.doubt
     concern = _get_mature_concern(gate, state.deciding)
+    if state.is_refit and _follows_from_drift(concern, state.deciding):
+        concern = None
     is_mild = concern in {None, Concern.SUSPECTED}
     return Concern.RECENT_LOSS if is_mild and _is_contradicted(gate, state) else concern
+
+
+def _follows_from_drift(concern: Concern | None, state: GateState) -> bool:
+    """A refit is meant to move its predictions with the data. `rollout.refits` limits how far."""
+    live = state.evidence
+    lacks_labels = count_labels(live) < max(state.test.min_samples, ENOUGH_ROWS)
+    is_moved = concern in {Concern.SUSPECTED, Concern.TOTAL_MOVED} and live.e_harm <= SUSPICIOUS_E
+    return is_moved and lacks_labels
 
 
 def _is_contradicted(gate: Gate, state: GateState) -> bool:

@@ -69,6 +69,7 @@ def _select_fields(version: int) -> dict[str, Any]:
         error=has_texts,
         backtest=_fields(
             "terms concern is_best has_passed matches_live",
+            refit=_fields("result"),
             facts=_fields("at stable anchor rows labels submission"),
             evidence=_fields("verdict samples paired"),
         ),
@@ -82,12 +83,17 @@ def _select_fields(version: int) -> dict[str, Any]:
     step = _fields("name kind weight mirror seconds gates")
     followed = _each(_fields("ignored", state=gate))
     scoring = _fields("until shadow_end default_percent mirror unready_since", gates=followed)
-    follow_up = _fields("baseline attempt until undo_attempt", gates=followed, scoring=scoring)
+    follow_up = _fields(
+        "baseline attempt until undo_attempt is_refit",
+        gates=followed,
+        scoring=scoring,
+        earlier=_each(_fields("name", gates=followed)),
+    )
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"
         " new_inputs accepted objective interruption outages kept_findings kept_pauses"
-        " is_withheld withholdings retried",
+        " is_withheld withholdings retried refits_withdrawn_at",
         holds=_each(_fields("key kind forbids max_weight actions newer_than")),
         waivers=_each(_fields("key kind subjects verb by at max_weight")),
         progress=_fields(

@@ -15,7 +15,13 @@ from sluice_judge.pairs.unit_limits import is_harm_withheld
 from sluice_judge.update import problem_of, update
 
 from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
+from sluice_operator.rollout.earlier_refits import (
+    list_earlier_refits,
+    update_earlier_refits,
+    withdraw_on_harm,
+)
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
+from sluice_operator.rollout.quality import describe_inherited_proof
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.scoring import find_scored_harm, start_scoring
 from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
@@ -35,17 +41,23 @@ _CHANGES_WITH_TIME = frozenset(
 
 def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
     """Return the follow-up for a candidate that is being promoted, if it had a shadow."""
+    is_refit = bool(describe_inherited_proof(spec, status))
     maturities = [
         state.test.maturity
         for state in status.gates.values()
-        if state.evidence.paired and state.evidence.paired.tally.cohorts
+        if state.evidence.paired and (state.evidence.paired.tally.cohorts or is_refit)
     ]
     if status.stable is None or not maturities or (status.going_back and seen.rules >= PROOF_RULES):
         return None
     scoring = start_scoring(spec, status, seen)
     until = (scoring.until if scoring else seen.now) + PERIOD + timedelta(seconds=max(maturities))
     return FollowUp(
-        baseline=status.stable.name, attempt=status.attempt, until=until, scoring=scoring
+        baseline=status.stable.name,
+        attempt=status.attempt,
+        until=until,
+        scoring=scoring,
+        is_refit=is_refit,
+        earlier=list_earlier_refits(status, seen.now) if is_refit else (),
     )
 
 
@@ -79,9 +91,12 @@ def _drop_unused_backtest(state: GateState) -> GateState:
 
 def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
     """Return the queries of the scoring, and of a shadow whose attempt is no longer the last."""
-    gates = (
-        one for part in (status.follow_up, status.scoring) if part for one in part.gates.values()
+    parts = (
+        status.follow_up,
+        status.scoring,
+        *(status.follow_up.earlier if status.follow_up else ()),
     )
+    gates = (one for part in parts if part for one in part.gates.values())
     return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
 
 
@@ -117,6 +132,8 @@ def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
             and not status.has_accepted(name, Concern.PERIOD_LOSS)
         } | dict(find_concerns(spec, status, Concern.SUSPECTED))
     found = {name: one for name, one in found.items() if not _is_only_early(one, states[name])}
+    if status.follow_up and status.follow_up.is_refit:  # its brief shadow has no verdict to lose
+        found = {name: one for name, one in found.items() if one is Concern.HARM}
     return found, format_concerns(states, found)
 
 
@@ -145,7 +162,9 @@ def update_follow_up(
     """
     known = status.follow_up.obstacle if status.follow_up else ""
     status, events = _judge_promotion(spec, status, seen, is_saved=is_saved)
-    status = note_undo_obstacle(spec, status, seen)
+    status, earlier = update_earlier_refits(status, seen)
+    status, withdrawn = withdraw_on_harm(spec, status, seen.now)
+    status, events = note_undo_obstacle(spec, status, seen), (*events, *earlier, *withdrawn)
     if status.follow_up is None or status.follow_up.obstacle in {"", known}:
         return status, events
     message = Message(OVERTURNED, status.follow_up.finding)

@@ -41,6 +41,7 @@ from sluice_judge.pairs.findings import describe_label_problem
 from sluice_judge.segment_findings import describe_gaps
 from sluice_judge.verdict import summarize
 
+from sluice_operator.rollout.refits import is_excused
 from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import (
@@ -114,14 +115,16 @@ def find_unproven(status: Status, names: Iterable[str]) -> tuple[str, ...]:
 def find_blocking(spec: Spec, status: Status, names: Iterable[str], to: int) -> tuple[str, ...]:
     """Return those of the given gates that keep the rollout from entering step `to`.
 
-    A gate blocks unless it is Safe or its finding is accepted. The last step that waits for it also
-    needs the proof that allows for bursts.
+    A gate blocks unless it is Safe, its finding is accepted or a refit is excused from it. The last
+    step that waits for it also needs the proof that allows for bursts.
     """
     plan = spec.strategy.plan
     awaited = set(find_awaited_gates(spec, status))
     later = {name for step in plan[to:] if step.analysis for name in step.analysis.gates}
 
     def is_blocking(name: str) -> bool:
+        if is_excused(spec, status, name):
+            return False
         if get_verdict(status, name) is not Verdict.SAFE:
             return not status.has_accepted(name, *WAIVED)
         if all(gate.name != name for gate in spec.gates):  # its template is missing

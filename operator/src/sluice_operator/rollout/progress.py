@@ -23,7 +23,7 @@ from sluice_operator.rollout.gates import WAIVED, find_unproven
 from sluice_operator.rollout.hold_keys import build_key, build_step_key, hash_briefly, is_waived
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import STEP_PAUSES, Pause, PauseReason, Status
-from sluice_operator.rollout.step_conditions import RUNNING_PHASES, get_step, has_safe_backtest
+from sluice_operator.rollout.step_conditions import RUNNING_PHASES, get_step, has_usable_backtest
 from sluice_operator.rollout.users import reset_step_safety
 
 Plan = tuple[StepRecord, ...]
@@ -262,7 +262,7 @@ def _list_unproven_ends(spec: Spec, status: Status, now: datetime) -> tuple[Waiv
     """Return the waiver of a step that has ended through `onInconclusive: Proceed`."""
     step = get_step(spec, status)
     gates = find_open_gates(spec, status) if step and step.analysis else ()
-    if not (gates or (step and step.backtest and not has_safe_backtest(spec, status))):
+    if not (gates or (step and step.backtest and not has_usable_backtest(spec, status))):
         return ()
     kind = HoldKind.ANALYSIS if gates else HoldKind.BACKTEST
     return (Waiver(key=build_step_key(status), kind=kind, subjects=gates, verb="Proceed", at=now),)

@@ -3,6 +3,7 @@
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import LABEL_METRICS, WEIGHTED_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
+from sluice_core.backtest import RefitResult
 from sluice_core.message import Message
 from sluice_core.tally import ROW_NOUNS
 from sluice_core.text import format_count
@@ -19,6 +20,7 @@ from sluice_judge.segment_findings import (
     is_harmed_overall,
 )
 
+from sluice_operator.rollout.backtest import find_required_gates
 from sluice_operator.rollout.concerns import find_concerns, find_excused_gates, format_concerns
 from sluice_operator.rollout.gates import (
     adapts_maturity,
@@ -28,6 +30,7 @@ from sluice_operator.rollout.gates import (
     get_verdict,
     with_baseline,
 )
+from sluice_operator.rollout.refits import get_refit
 from sluice_operator.rollout.segment_columns import supports_segments
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.users import DOMINANT_USER, is_dominated
@@ -50,6 +53,25 @@ def assess_quality(
     spec: Spec, status: Status, comparison: ModelComparison | None = None
 ) -> Message:
     """Return what the gates of this attempt have proven about prediction quality."""
+    found, inherited = (
+        _assess_own_proof(spec, status, comparison),
+        describe_inherited_proof(spec, status),
+    )
+    if not inherited or found.code in {"QualityHarm", "QualityTradeOff"}:
+        return found
+    return Message("RefitOfProvenRecipe", f"the model has no proof of its own, and is {inherited}")
+
+
+def describe_inherited_proof(spec: Spec, status: Status) -> str:
+    """Return "a refit of a recipe that ..." if that replaces a proof by the gates, or else ""."""
+    check = get_refit(status)
+    if check is None or check.result is not RefitResult.ROUTINE:
+        return ""
+    is_unproven = find_unproven(status, (one.name for one in find_required_gates(spec)))
+    return f"a refit of a recipe that {check.reason}" if is_unproven else ""
+
+
+def _assess_own_proof(spec: Spec, status: Status, comparison: ModelComparison | None) -> Message:
     gates, weight = find_quality_gates(spec), status.objective and status.objective.weight
     if not weight:
         return _assess_gates(spec, status, gates, comparison)

@@ -71,10 +71,10 @@ def update_scoring(spec: Spec, status: Status, seen: Observation) -> Status:
         return status
     windows = {one.gate: one for one in seen.windows}
     gates = {
-        name: _add_window(one, windows.get(one.query.gate), seen)
+        name: add_window(one, windows.get(one.query.gate), seen)
         for name, one in scoring.gates.items()
     }
-    news = (_has_news(scoring.gates[name].state, one.state) for name, one in gates.items())
+    news = (has_news(scoring.gates[name].state, one.state) for name, one in gates.items())
     if not (status.on_trial or any(news)):
         gates = dict(scoring.gates)
     period = spec.rollback.scoring.period if spec.rollback.scoring else None
@@ -127,7 +127,8 @@ def _build_query(gate: Gate, status: Status, shadow: GateQuery, since: int | Non
     )
 
 
-def _add_window(gate: FollowedGate, window: Window | None, seen: Observation) -> FollowedGate:
+def add_window(gate: FollowedGate, window: Window | None, seen: Observation) -> FollowedGate:
+    """Return the gate after a window on the requests that a promoted model has served."""
     old = gate.state
     if window is None or window.tally is None or problem_of(old.test, window):
         return gate
@@ -139,7 +140,8 @@ def _add_window(gate: FollowedGate, window: Window | None, seen: Observation) ->
     return replace(gate, state=state)
 
 
-def _has_news(old: GateState, new: GateState) -> bool:
+def has_news(old: GateState, new: GateState) -> bool:
+    """Return whether the new evidence is worth a write."""
     before, after = old.evidence.paired, new.evidence.paired
     if before is None or after is None or not old.cursor:
         return old.cursor != new.cursor

@@ -10,7 +10,7 @@ from typing import Annotated
 
 from pydantic import Field
 from sluice_core.api.holds import MAX_HOLDS, Hold, ManualPause, Progress, Waiver
-from sluice_core.backtest import Backtest
+from sluice_core.backtest import Backtest, RefitCheck, RefitResult
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
 from sluice_core.phase import PauseReason as PauseReason  # noqa: PLC0414 - exported with Pause
 from sluice_core.tally import ModelObjective
@@ -131,6 +131,8 @@ class GateBacktest:
     """Whether the backtest is Safe as a whole."""
     matches_live: bool | None = None
     """See `judge.backtest.check_live_pairs`."""
+    refit: Annotated[RefitCheck | None, Field(exclude_if=operator.not_)] = None
+    """The check in `facts` as the operator has completed it. See `rollout.refits`."""
 
     @property
     def is_safe(self) -> bool:
@@ -173,6 +175,12 @@ class GateState:
             return True
         lacks_labels = live.verdict is Verdict.INCONCLUSIVE or live.review.is_label_free
         return lacks_labels and self.confirms_backtest
+
+    @property
+    def is_refit(self) -> bool:
+        """Whether the candidate is a routine refit of a proven recipe."""
+        check = self.backtest.refit if self.backtest else None
+        return check is not None and check.result is RefitResult.ROUTINE
 
     @property
     def confirms_backtest(self) -> bool:
@@ -255,6 +263,16 @@ class Scoring:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierRefit:
+    """A refit that a later one has replaced, with the gates of its scoring."""
+
+    name: str
+    baseline: Revision
+    replaced_at: datetime
+    gates: Mapping[str, FollowedGate]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class FollowUp:
     """The time after a promotion in which labels for its shadow still count."""
 
@@ -274,12 +292,17 @@ class FollowUp:
     gates: Mapping[str, FollowedGate] = field(default_factory=dict)
     """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
     scoring: Annotated[Scoring | None, Field(exclude_if=operator.not_)] = None
+    is_refit: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    """Whether the promotion rested on the proof of the model's recipe."""
+    earlier: Annotated[tuple[EarlierRefit, ...], Field(exclude_if=operator.not_)] = ()
+    """See `rollout.earlier_refits`."""
 
     def with_gates_of(self, other: "FollowUp | None") -> "FollowUp":
         """Return the follow-up with the evidence of another one, or without any."""
         scored = other.scoring.gates if other and other.scoring else {}
         scoring = self.scoring and replace(self.scoring, gates=scored)
-        return replace(self, gates=other.gates if other else {}, scoring=scoring)
+        gates, earlier = (other.gates, other.earlier) if other else ({}, ())
+        return replace(self, gates=gates, scoring=scoring, earlier=earlier)
 
     @property
     def finding(self) -> str:
@@ -390,6 +413,8 @@ class Status:
     """Revisions that were rolled back. Only Retry rolls them out again."""
     retried: Annotated[str, Field(exclude_if=operator.not_)] = ""
     """The revision of the last Retry, for which earlier rollbacks no longer count."""
+    refits_withdrawn_at: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
+    """When a refit was proven harmful. The next promotion clears it."""
     last_action: str = ""
     history: tuple[Attempt, ...] = ()
     """Finished attempts, newest last."""
@@ -581,7 +606,9 @@ def map_gate_states(status: Status, convert: Callable[[GateState], GateState]) -
     def convert_followed(follow_up: FollowUp) -> FollowUp:
         scoring = follow_up.scoring
         scoring = scoring and replace(scoring, gates=convert_all(scoring.gates))
-        return replace(follow_up, gates=convert_all(follow_up.gates), scoring=scoring)
+        earlier = tuple(replace(one, gates=convert_all(one.gates)) for one in follow_up.earlier)
+        gates = convert_all(follow_up.gates)
+        return replace(follow_up, gates=gates, scoring=scoring, earlier=earlier)
 
     return replace(
         status,

@@ -26,6 +26,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.new_inputs import find_new_inputs
+from sluice_operator.rollout.refits import update_refit
 from sluice_operator.rollout.rules.result import RuleResult
 from sluice_operator.rollout.sample_ratio import (
     apply_weight,
@@ -78,7 +79,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
         new_inputs=find_new_inputs(spec, status, seen.comparison),
     )
     status = release_default_columns(spec, _track_missing_metrics(spec, status, seen), seen.now)
-    status = update_backtest(spec, status, seen)
+    status = update_refit(spec, update_backtest(spec, status, seen), seen)
     status, events = update_follow_up(spec, status, seen, is_saved=is_saved)
     if seen.backtest and (found := summarize_backtest(spec, status)):
         events = (*events, Event(at=seen.now, reason="Backtested", message=found.message))

@@ -63,16 +63,17 @@ def is_step_done(spec: Spec, status: Status, step: Step, now: datetime) -> bool:
 
 
 def _is_backtest_done(spec: Spec, status: Status, step: BacktestStep, *, is_late: bool) -> bool:
-    if has_safe_backtest(spec, status):
+    if has_usable_backtest(spec, status):
         return True
     is_over = is_late or not spec.starts_backtests or find_final_backtest(spec, status) is not None
     return is_over and step.on_inconclusive is OnInconclusive.PROCEED
 
 
-def has_safe_backtest(spec: Spec, status: Status) -> bool:
-    """Return whether the attempt has a backtest that is Safe as a whole."""
+def has_usable_backtest(spec: Spec, status: Status) -> bool:
+    """Return whether the attempt's backtest is Safe as a whole, or has found a routine refit."""
     found = summarize_backtest(spec, status)
-    return found is not None and found.verdict == Verdict.SAFE
+    is_refit = any(one.is_refit for one in status.gates.values())
+    return is_refit or (found is not None and found.verdict == Verdict.SAFE)
 
 
 def find_final_backtest(spec: Spec, status: Status) -> BacktestFinding | None:

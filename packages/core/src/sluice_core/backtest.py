@@ -3,6 +3,7 @@
 import operator
 from dataclasses import dataclass
 from datetime import datetime
+from enum import StrEnum
 from typing import Annotated
 
 from pydantic import Field, TypeAdapter
@@ -21,6 +22,36 @@ class BacktestSums:
     query: TallyQuery
     stable: Tally
     anchor: Tally | None = None
+
+
+class RefitResult(StrEnum):
+    """Whether a candidate may pass on the proof of its recipe. Only `Routine` allows that."""
+
+    ROUTINE = "Routine"
+    UNUSUAL = "Unusual"
+    """The run looks unlike the earlier ones."""
+    UNPROVEN = "Unproven"
+    """The recipe has no proof, or has lost it."""
+    EXCLUDED = "Excluded"
+    """The recipe has changed, or a policy requires a proof for each model."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RefitCheck:
+    """How a training run compares with the one that produced the stable model."""
+
+    result: RefitResult
+    reason: str
+    """For a routine refit, a clause that follows "a recipe that". Otherwise, why it is not one."""
+    trained_until: datetime | None = None
+    max_change: float = 0.0
+    """The limit for `judge.backtest.bound_change` on live pairs."""
+
+    def describe(self) -> str:
+        """Return the result as a clause about the candidate."""
+        if self.result is RefitResult.ROUTINE:
+            return f"is a routine refit of a recipe that {self.reason}"
+        return f"needs its own proof, because {self.reason}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,6 +77,7 @@ class Backtest:
     against_harm: tuple[str, ...] = ()
     """Why the rows prove no safety, or no harm."""
     sums: tuple[BacktestSums, ...] = ()
+    refit: Annotated[RefitCheck | None, Field(exclude_if=operator.not_)] = None
     is_untrusted: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether a training job could have written it. The reader sets this, never the author."""
 

@@ -18,6 +18,9 @@ MAX_SUBMISSIONS = 10
 """Under the first rules, later submissions prove no safety."""
 MIN_LIVE_PAIRS = 200
 _GAIN_CAUTION = 10
+_MIN_CHANGE_PAIRS = 20
+_MAX_TAIL_FACTOR = 3
+"""How many times its mean size the root mean square of a heavy-tailed difference may be."""
 _ON_CLASSES = frozenset({Metric.ACCURACY, Metric.CLASS_RECALL, Metric.DETECTION, Metric.COST})
 _CLASS_FACTOR, _SCORE_FACTOR = 1.5, 2.0
 """How much further apart the models may be on live pairs than in the backtest."""
@@ -93,6 +96,19 @@ def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> 
     if test.kind in _ON_CLASSES:
         return f"the models disagree on {now:.2%} of the live rows and {then:.2%} of the backtest's"
     return f"the models differ by {sqrt(now):.3g} on live rows and {sqrt(then):.3g} in the backtest"
+
+
+def bound_change(evidence: Evidence) -> float:
+    """Estimate from below the share of differing classes, or the mean difference of the numbers."""
+    total = _sum_cohorts(evidence)
+    pairs, stable, candidate, *squares, products = total[table.VALUES]
+    if evidence.paired is None or pairs < _MIN_CHANGE_PAIRS:
+        return 0.0
+    if not evidence.paired.tally.is_numeric:
+        share = total[table.STRATA][table.LOWER :].sum() / pairs
+        return float(share - 2 * sqrt(share * (1 - share) / pairs))
+    spread = sqrt(max(sum(squares) - 2 * products, 0.0) / pairs)
+    return float(max(abs(candidate - stable) / pairs, spread / _MAX_TAIL_FACTOR))
 
 
 def count_pairs(evidence: Evidence) -> int:

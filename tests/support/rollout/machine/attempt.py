@@ -5,7 +5,7 @@ It trusts the judge's verdicts. It reads no hold, waiver, acceptance or stored p
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec, Step
 from sluice_core.types import ActionVerb, Observation, Verdict
@@ -91,6 +91,10 @@ class Attempt:
     """The gates whose proof a user has waived."""
     timed_out: set[str] = field(default_factory=set)
     """The gates that `onInconclusive: Proceed` has passed over. It waives no Objective."""
+    is_refit: bool = False
+    """Whether the latest backtest has found a routine refit, and no policy has objected."""
+    excused: set[str] = field(default_factory=set)
+    """The gates for which that refit need not wait."""
 
     @property
     def visit(self) -> Visit | None:
@@ -127,6 +131,22 @@ class Attempt:
                 self.backtested |= {gate.name} if state.rests_on_backtest else set()
         self.unproven = frozenset(one.name for one in spec.gates) - self.safe
         self._note_removable(gates)
+        self._note_refit(spec, seen)
+
+    def _note_refit(self, spec: Spec, seen: Observation) -> None:
+        """A refit skips the wait for labels, and waits for requests only for some hours."""
+        if seen.backtest:
+            self.is_refit = bool(seen.backtest.refit and seen.backtest.refit.result == "Routine")
+        is_allowed = self.is_refit and not (seen.clearance and seen.clearance.needs_own_proof)
+        waited = {
+            name
+            for one in self.visits
+            for name in list_gates(one.step)
+            if one.is_done
+            or seen.now - one.since >= min(timedelta(hours=1), one.step.analysis.max_duration)
+        }
+        names = {one.name for one in spec.gates if one.comparison == "Paired"} | waited
+        self.excused = names if is_allowed else set()
 
     def _note_removable(self, gates) -> None:
         """An edit can take a proven or idle gate out of a step, whether it runs or is postponed."""
@@ -218,13 +238,13 @@ class Attempt:
             if analysis.on_inconclusive == "Proceed" and spent >= analysis.max_duration:
                 self.timed_out |= list_gates(step)
                 return True
-            passed = self.safe | {name for name, _ in self.accepted}
+            passed = self.safe | self.excused | {name for name, _ in self.accepted}
             return spent >= analysis.min_duration and list_gates(step) <= passed
         if step.preview:
             return self.is_return or bool(seen.sign_off and seen.sign_off.approved_by)
         if step.backtest:
             has_passed = any(s.backtest and s.backtest.has_passed for s in after.gates.values())
-            return has_passed or not is_barrier(step)
+            return has_passed or self.is_refit or not is_barrier(step)
         return bool(step.pause and step.pause.duration and spent >= step.pause.duration)
 
     def list_open_findings(self) -> list[str]:
@@ -234,11 +254,11 @@ class Attempt:
 
     def list_open_objectives(self, spec: Spec) -> list[str]:
         names = {one.name for one in spec.gates if one.role == "Objective"}
-        return sorted(names - self.safe - self.waived)
+        return sorted(names - self.safe - self.waived - self.excused)
 
     def list_lost_proofs(self, weight: int, mirror: int) -> list[str]:
         names = {name for step, _ in self._list_due(weight, mirror) for name in list_gates(step)}
-        return sorted(names - self.proven - self.waived - self.timed_out)
+        return sorted(names - self.proven - self.waived - self.timed_out - self.excused)
 
     def list_open_steps(self, weight: int, mirror: int) -> list[str]:
         """Each step before this traffic needs a finished run of its own, under as much traffic."""

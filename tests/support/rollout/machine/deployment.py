@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import cache
 
 from sluice_core.api.status import ModelDeploymentStatus
-from sluice_core.backtest import Backtest, BacktestSums
+from sluice_core.backtest import Backtest, BacktestSums, RefitCheck, RefitResult
 from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.rules_version import FIRST_RULES
@@ -48,6 +48,7 @@ POLICIES = {
 POLICIES |= {
     "none": None,
     "cleared": _CLEARED,
+    "own proof": replace(_CLEARED, needs_own_proof=True),
     "no trade-offs": replace(_CLEARED, approved_trade_offs=()),
     "override": replace(POLICIES["Stop"], override=Approval(name="urgent", by="ann", at=START)),
 }
@@ -236,6 +237,12 @@ class Deployment:
             labels=build_batch(rows).shape[1],
             sums=tuple(_sum_batch(rows, one.metric, one.tally) for one in queries),
         )
+
+    def check_refit(self, result: str) -> None:
+        self._world.now += timedelta(microseconds=1)
+        check = RefitCheck(result=RefitResult(result), reason="held", max_change=1.0)
+        found = Backtest(at=self._world.now, refit=check)
+        self._backtests[self.status.stable, self.status.candidate] = found
 
     def show_interface(self, name: str) -> None:
         self._interfaces[self._rollout] = INTERFACES[name]

@@ -11,11 +11,13 @@
 9. The status lists every hold, and every record replays.
 10. A candidate with an open finding serves no clients, and its traffic does not flap.
 11. Late harm is undone once, or the status has the reason. See `follow_ups`.
+12. A promotion is recorded as that of a refit only if its check allows that.
 """
 
 from dataclasses import replace
 
 from sluice_core.clearance import Effect
+from sluice_core.message import get_code
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.rules_version import FIRST_RULES, PROOF_RULES
 from sluice_core.types import Action, ActionVerb, Revision, Verdict
@@ -229,6 +231,8 @@ class Oracle:
         if before.stable and before.candidate and after.stable == before.candidate:
             self._expect("1 promotion", before.phase is Phase.PROMOTING)
             if not self.attempt.is_undo:
+                if get_code(after.history[-1].cause) == "PromotedAsRefit":
+                    self._expect("12 refit", self.attempt.excused and after.follow_up.is_refit)
                 self._counts["promotions"] += 1
                 self._counts["promotions without an override"] += not (
                     self.attempt.skips_all or self.attempt.waived or self.attempt.timed_out

@@ -63,6 +63,7 @@ class Report(StatusModel):
     model: Line = ""
     rows: Line = ""
     """The row counts of the model, for messages."""
+    every_days: int = 0
     fingerprints: Fingerprints | None = None
 
     @property

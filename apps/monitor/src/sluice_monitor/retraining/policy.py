@@ -10,7 +10,7 @@ from typing import Final
 from sluice_components.errors import ProjectError
 from sluice_core.api.incident import Incident
 from sluice_core.api.modelmonitor import Signal
-from sluice_core.api.retraining import Retraining, Trigger
+from sluice_core.api.retraining import AUTO_SCHEDULE, Retraining, Trigger
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
 from sluice_core.phase import Outcome, Phase
@@ -35,6 +35,8 @@ OUTDATED_AFTER: Final = timedelta(days=7)
 MAX_INTERRUPTIONS: Final = 3
 """The number of interrupted runs after which the same inputs are not retried."""
 KEPT_SKIPPED: Final = 5
+AUTO_DAYS: Final = 7
+"""The interval of `schedule: auto`, unless the last run was promoted and recommends another."""
 _SIGNALS: Final = {
     Trigger.DECAY: {Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE},
     Trigger.DRIFT: {Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT, Signal.REFUSED_ROWS},
@@ -249,7 +251,12 @@ def find_scheduled_time(seen: Observation) -> datetime | None:
         for run in seen.runs
         if run.status.started_at or run.spec.cause is Cause.SCHEDULE
     )
-    return _find_next(seen.retraining.schedule, max(filter(None, served), default=seen.created_at))
+    last = max(filter(None, served), default=seen.created_at)
+    if seen.retraining.schedule != AUTO_SCHEDULE:
+        return _find_next(seen.retraining.schedule, last)
+    # A broken run must not postpone the next one. Whole days keep the time of day.
+    days = next((run.status.every_days for run in seen.started[-1:] if run.is_in_charge), 0)
+    return seen.created_at + timedelta(days=(last - seen.created_at).days + (days or AUTO_DAYS))
 
 
 @lru_cache(maxsize=4096)

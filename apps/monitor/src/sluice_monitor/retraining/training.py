@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from rich.console import Console
+from sluice_base.errors import CodedError
 from sluice_components.errors import (
     AcceptanceError,
     ComponentError,
@@ -183,7 +184,22 @@ class _Training:
             tag_version(self._find_registry(), name, version, tags)
         rows = read_row_counts(self._find_registry(), name, version)
         message = f"registered {model}" + (f" ({rows})" if rows else "")
-        return Report(state=TrainingState.SUCCEEDED, message=message, model=model, rows=rows)
+        report = Report(state=TrainingState.SUCCEEDED, message=message, model=model, rows=rows)
+        return report.model_copy(update={"every_days": self._read_interval(model)})
+
+    def _read_interval(self, model: str) -> int:
+        from sluice_components.predict.job import ModelChoice  # noqa: PLC0415
+        from sluice_components.predict.model import open_model  # noqa: PLC0415
+        from sluice_package.history import read_history  # noqa: PLC0415
+
+        if self.project.time is None:
+            return 0
+        with (
+            suppress(CodedError),  # the version is registered, so the run has succeeded
+            open_model(ModelChoice(uri=model), self._find_registry()) as (_, package),
+        ):
+            return history.choice.every_days if (history := read_history(package)) else 0
+        return 0
 
     def _find_registry(self) -> str:
         from sluice_pipelines.workspace import Workspace  # noqa: PLC0415

@@ -11,6 +11,7 @@ from sluice_core.api.status import (
     RevisionStatus,
 )
 from sluice_core.api.trainingrun import TrainingRunStatus
+from sluice_core.backtest import RefitResult
 from sluice_core.phase import DEGRADED, IDLE_PHASES, Outcome, Phase
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
@@ -20,6 +21,9 @@ RESTING_PHASES: Final = frozenset({*IDLE_PHASES, Phase.PENDING, DEGRADED})
 """Phases without a rollout, including before the first model and while stable is unavailable."""
 UNPROVEN: Final = "Unproven"
 _UNDECIDED_PAUSES: Final = frozenset({"Inconclusive", UNPROVEN})
+_DOUBTFUL: Final = frozenset({RefitResult.UNUSUAL, RefitResult.UNPROVEN})
+MAX_REPLACED: Final = 3
+"""Doubtful refits that are replaced in a row before one keeps its shadow."""
 
 
 def find_version(rollout: ModelDeploymentStatus, revision: RevisionStatus | None) -> str:
@@ -31,8 +35,18 @@ def find_version(rollout: ModelDeploymentStatus, revision: RevisionStatus | None
 
 
 def is_undecided(rollout: ModelDeploymentStatus) -> bool:
-    """Return whether a rollout is paused because its gates have no verdict."""
-    return rollout.pause is not None and rollout.pause.reason in _UNDECIDED_PAUSES
+    """Return whether a rollout is paused without a verdict, or is that of a doubtful refit."""
+    is_paused = rollout.pause is not None and rollout.pause.reason in _UNDECIDED_PAUSES
+    return is_paused or _is_doubtful_refit(rollout)
+
+
+def _is_doubtful_refit(rollout: ModelDeploymentStatus) -> bool:
+    """The next run may be routine again. If several are not, one needs the time for its proof."""
+    if rollout.backtest is None or rollout.backtest.refit not in _DOUBTFUL or rollout.manual_pause:
+        return False
+    outcomes = [one.outcome for one in rollout.history[-MAX_REPLACED:]]
+    is_due = outcomes == [Outcome.SUPERSEDED] * MAX_REPLACED and rollout.pause is None
+    return rollout.candidate is not None and not (rollout.traffic.peak_weight or is_due)
 
 
 def has_undecided_model(run: TrainingRunStatus, rollout: ModelDeploymentStatus) -> bool:

@@ -39,7 +39,11 @@ from sluice_operator.rollout.rules.result import (
 from sluice_operator.rollout.rules.steps import advance
 from sluice_operator.rollout.shared_outage import end_interruption
 from sluice_operator.rollout.status import CONCERN_PAUSES, PauseReason, Preview, Status
-from sluice_operator.rollout.step_conditions import find_next_step, has_safe_backtest, is_at_preview
+from sluice_operator.rollout.step_conditions import (
+    find_next_step,
+    has_usable_backtest,
+    is_at_preview,
+)
 from sluice_operator.rollout.undo_obstacles import find_undo_obstacle
 from sluice_operator.rollout.undo_target import find_previous_stable as find_previous_stable  # noqa: PLC0414 - for clients
 
@@ -393,5 +397,5 @@ def _is_pause_over(spec: Spec, status: Status, seen: Observation) -> bool:
 
 def _has_verdict(spec: Spec, status: Status) -> bool:
     if any(step.backtest for step in spec.strategy.plan[status.step : status.step + 1]):
-        return has_safe_backtest(spec, status)
+        return has_usable_backtest(spec, status)
     return not find_open_gates(spec, status)

@@ -12,7 +12,8 @@ from sluice_core.types import Observation
 from sluice_operator.rollout.follow_up import LATE_HARM, start_follow_up
 from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.interface_changes import find_unaccepted
-from sluice_operator.rollout.quality import assess_quality
+from sluice_operator.rollout.quality import assess_quality, describe_inherited_proof
+from sluice_operator.rollout.refits import PROMOTED_AS_REFIT
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
@@ -59,6 +60,8 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         ending = "the evaluation ended, and the version is recommended"
         result = f"{format_model(candidate.uri)} is recommended"
     cause = Message("AllStepsDone", ending)
+    if inherited := describe_inherited_proof(spec, status):
+        cause = Message(PROMOTED_AS_REFIT, f"promoted as {inherited}")
     if status.is_undoing_harm:
         cause = _format_undone(status)
     # A bake could only return to the harmful model.
@@ -71,6 +74,7 @@ def finish_promotion(spec: Spec, status: Status, seen: Observation) -> RuleResul
         weight=0,
         mirror=0,
         going_back=False,
+        refits_withdrawn_at=status.refits_withdrawn_at if status.going_back else None,
         follow_up=start_follow_up(spec, status, seen),
         previous_follow_up=status.follow_up if baking else None,
         rejected=tuple(name for name in status.rejected if name != candidate.name),

@@ -94,6 +94,8 @@ class ClassOverrides(ApiModel):
     """Whether the package must be signed with one of the policy's Package keys."""
     quality_gate: bool | None = None
     """Whether the rollout must enforce a gate on prediction quality."""
+    own_proof: bool | None = None
+    """Whether each model needs its own proof, even a routine refit of a proven recipe."""
     approvals: ApprovalCounts | None = None
     """Required approvals by role."""
     independent_validator: bool | None = None
@@ -126,6 +128,7 @@ class ClassRequirements:
     fairness: bool = False
     signature: bool = False
     quality_gate: bool = False
+    own_proof: bool = False
     approvals: Mapping[ApprovalRole, int]
     """Only roles that need at least one approval."""
     independent_validator: bool = False
@@ -151,6 +154,7 @@ DEFAULT_CLASSES: Mapping[RiskClass, ClassRequirements] = MappingProxyType(
             _MEDIUM,
             fairness=True,
             quality_gate=True,
+            own_proof=True,
             approvals=dict.fromkeys(ApprovalRole, 1),
             approval_lifetime=timedelta(days=365),
             stage=StageRequirement(),
@@ -169,6 +173,7 @@ def _combine(own: ClassRequirements, minimum: ClassRequirements) -> ClassRequire
         "fairness",
         "signature",
         "quality_gate",
+        "own_proof",
         "independent_validator",
     )
     counts = {role: max(one.approvals.get(role, 0) for one in both) for role in ApprovalRole}

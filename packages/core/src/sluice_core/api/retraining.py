@@ -3,12 +3,14 @@
 from datetime import timedelta
 from enum import StrEnum
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Final, Self
 
 from pydantic import Field
 
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Duration, SecretName
+
+AUTO_SCHEDULE: Final = "auto"
 
 
 class Trigger(StrEnum):
@@ -40,7 +42,8 @@ class Retraining(ApiModel):
     triggers: tuple[Trigger, ...] = Field(default=(Trigger.DECAY, Trigger.DRIFT), max_length=6)
     """Events that start a run, in addition to manual requests and the schedule."""
     schedule: Annotated[str, Field(max_length=128)] | None = None
-    """Cron schedule in UTC, for example `30 4 * * 1`. Missed times result in a single run."""
+    """Cron schedule in UTC, for example `30 4 * * 1`, or `auto` for the interval that training
+    recommends. Missed times result in a single run."""
     min_interval: Duration = timedelta(hours=6)
     """Minimum time between the starts of two runs. After a run without a promoted model, automatic
     runs back off for this long, doubling after each further one.

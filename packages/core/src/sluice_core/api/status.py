@@ -375,6 +375,10 @@ class BacktestStatus(StatusModel):
     """When the backtest ran."""
     notes: tuple[Text, ...] = Field(default=(), max_length=MAX_BACKTEST_NOTES)
     """What was left out, and what was assumed."""
+    refit: Word = ""
+    """Routine if the candidate passes on its recipe's proof. Else Unusual, Unproven or Excluded."""
+    refit_message: Text = ""
+    """The recipe's proof, or why the candidate needs its own."""
 
 
 class LossStatus(StatusModel):
@@ -424,6 +428,8 @@ class FollowUpStatus(StatusModel):
     """The attempt that the operator started to restore the baseline. It starts only one."""
     obstacle: Text = ""
     """Why the model still serves despite proven harm."""
+    is_refit: bool = False
+    """Whether the promotion rested on the proof of the model's recipe."""
     scoring: ScoringStatus | None = None
 
     @property
@@ -881,6 +887,8 @@ class ModelDeploymentStatus(StatusModel):
     """Revisions that were rolled back. Only Retry rolls them out again."""
     retried: Word = ""
     """The revision of the last Retry, for which earlier rollbacks no longer count."""
+    refits_withdrawn_at: Instant | None = None
+    """When a refit was proven harmful, which withdrew the proof of its recipe."""
     last_action: Line = ""
     """The last executed RolloutAction."""
     gates: tuple[GateStatus, ...] = Field(

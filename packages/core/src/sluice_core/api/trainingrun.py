@@ -105,6 +105,8 @@ class TrainingRunStatus(StatusModel):
     """The stable model when the run started."""
     model: Line = ""
     """The registered version, as `models:/NAME/VERSION`."""
+    every_days: Count = 0
+    """The days between refits that its validation on history recommends, or 0 without one."""
     attempt: Count = 0
     """The deployment's last attempt before the run. Later ones may be for the new model."""
     verdict: Word = ""

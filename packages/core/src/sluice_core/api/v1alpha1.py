@@ -291,6 +291,9 @@ class BacktestStep(ApiModel):
     on_inconclusive: OnInconclusive = OnInconclusive.PROCEED
     """Action if there is no result in time, or it is neither Safe nor Harm. After Proceed, the
     shadow waits for new labels."""
+    own_proof: bool | None = Field(default=None, exclude_if=lambda value: value is None)
+    """Whether each model needs its own proof. By default, a routine refit under `retraining` passes
+    on the proof of its recipe."""
 
 
 class Step(ApiModel):

@@ -108,6 +108,7 @@ def assess(  # noqa: PLR0913 - independent facts, which every caller must supply
             risk_class=risk_class.value,
             requirements=requirements,
             approvers=approvers,
+            needs_own_proof=needs.own_proof,
             frozen_until=freeze.until if freeze else None,
         )
 
@@ -133,7 +134,8 @@ def _hold_unreadable(base: Clearance, policy: UnreadablePolicy) -> Clearance:
         message=f"cannot read the policy: {policy.problem}",
         effect=Effect.STOP if base.is_refused else Effect.HOLD,
     )
-    return replace(base, policy=policy.name, requirements=(unreadable, *base.requirements))
+    requirements = (unreadable, *base.requirements)
+    return replace(base, policy=policy.name, requirements=requirements, needs_own_proof=True)
 
 
 def _hold_conflict(results: list[Clearance], namespace: str) -> Clearance:

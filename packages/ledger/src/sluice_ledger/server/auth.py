@@ -36,7 +36,7 @@ class Scope(StrEnum):
     MONITOR = "monitor"
     """Read summaries, labels and served features, and store the results. Used by the monitor."""
     REVIEW = "review"
-    """Read the review queue and recorded inputs. Used by reviewers, backtests and training."""
+    """Read the review queue, recorded inputs and labels. Used by reviewers, backtests, training."""
     AUDIT = "audit"
     """Read and verify the audit log, and request checkpoints. Used by auditors."""
     OPERATE = "operate"

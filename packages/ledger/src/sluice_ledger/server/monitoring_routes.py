@@ -146,6 +146,7 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
 def _add_reads(app: FastAPI, service: Service) -> None:
     connection = service.connection
     monitor = [Depends(require_scope(service, Scope.MONITOR))]
+    labelled = Scope.MONITOR, Scope.REVIEW  # the check of a refit compares them with its table
 
     @app.get(api_types.SUMMARIES, dependencies=monitor)
     def summaries(
@@ -155,7 +156,7 @@ def _add_reads(app: FastAPI, service: Service) -> None:
             connection.ledger(namespace).read_summaries(deployment, revision, cursor)
         )
 
-    @app.get(api_types.LABELLED, dependencies=monitor)
+    @app.get(api_types.LABELLED, dependencies=[Depends(require_scope(service, *labelled))])
     def labelled_answers(
         deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.LabelledOut:

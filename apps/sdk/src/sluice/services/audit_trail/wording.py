@@ -232,7 +232,7 @@ def _summarize_backtest(data: Data, _digest: str) -> str:
     return (
         f"backtest of {data['candidate']} against {data['stable']}: {data['verdict']} on"
         f" {data['labels']:,} labels from {data['source']}, submission {data['submission']}"
-    )
+    ) + (f"; the candidate {data['refit']}" if "refit" in data else "")
 
 
 def _summarize_clearance(data: Data, digest: str) -> str:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
-from functools import cache
+from functools import cache, partial
 from hashlib import sha256
 from typing import Final
 
@@ -12,7 +12,7 @@ from sluice_base.masking import hide_passwords
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.v1alpha1 import MirrorStep, Spec, Step, Strategy, StrategyType
-from sluice_core.backtest import BACKTEST, Backtest
+from sluice_core.backtest import BACKTEST, Backtest, RefitCheck, RefitResult
 from sluice_core.phase import Phase
 from sluice_core.types import ModelComparison, Revision, Verdict
 from sluice_judge.outcome import TRADE_OFF
@@ -50,6 +50,9 @@ _EFFECTS: Final = {
     TRADE_OFF: "Its rollout pauses until a user accepts the trade-off.",
     Verdict.INCONCLUSIVE.value: "This result does not shorten its rollout.",
 }
+_ROUTINE: Final = (
+    "Its rollout needs no new labels, unless a policy requires a proof for each model."
+)
 _NO_STEP: Final = (
     "Rollouts ignore this result. To use it, add the step `- backtest: {}` before a mirror step in"
     " spec.strategy.steps."
@@ -69,6 +72,7 @@ class Trial:
     now: datetime
     is_governed: bool = False
     namespace: str = ""
+    refit: RefitCheck | None = None
 
     def complete(self, comparison: ModelComparison) -> "Trial":
         """Add the built-in gates of a shadow, and choose the segment columns."""
@@ -129,6 +133,7 @@ def build_backtest(trial: Trial, rows: ScoredRows) -> Backtest:
         against_safe=rows.against_safe if labels else (empty,),
         against_harm=rows.against_harm,
         sums=tuple(sum_rows(trial.spec, trial.status, rows)) if labels else (),
+        refit=trial.refit,
     )
 
 
@@ -141,7 +146,8 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
     """
     backtest, name = build_backtest(trial, rows), trial.status.deployment
     if not backtest.labels:
-        return replace(_judge(trial, rows, backtest), submission=0)
+        result = replace(_judge(trial, rows, backtest), submission=0)
+        return _store(ledger, trial, result, backtest, actor) if trial.refit else result
     known = RowSet(rows)
     new = Submission(
         id=_identify(trial, rows),
@@ -169,20 +175,27 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
     def judge(number: int) -> BacktestResult:
         return _judge(trial, rows, replace(backtest, submission=number))
 
-    result, kinds = count(DocumentKind.BACKTEST, 1), [DocumentKind.BACKTEST]
+    result = count(DocumentKind.BACKTEST, 1)
     with skip_if_untrusted():  # a training job can empty the first list, but not this one
         result = count(DocumentKind.TRUSTED_BACKTEST, result.submission)
-        kinds.insert(0, DocumentKind.TRUSTED_BACKTEST)
+    return _store(ledger, trial, result, replace(backtest, submission=result.submission), actor)
+
+
+def _store(
+    ledger: Ledger, trial: Trial, result: BacktestResult, backtest: Backtest, actor: str
+) -> BacktestResult:
     ledger.append_audit([_build_event(trial, result, actor)])
-    body = BACKTEST.dump_json(replace(backtest, submission=result.submission)).decode()
-    for kind in kinds:
-        ledger.put_document(DocumentKey(kind=kind, deployment=name, name=result.digest), body)
-    is_discounted = trial.is_governed and DocumentKind.TRUSTED_BACKTEST not in kinds
-    return _discount(result) if is_discounted else result
+    body, is_trusted = BACKTEST.dump_json(backtest).decode(), False
+    key = partial(DocumentKey, deployment=trial.status.deployment, name=result.digest)
+    with skip_if_untrusted():
+        ledger.put_document(key(kind=DocumentKind.TRUSTED_BACKTEST), body)
+        is_trusted = True
+    ledger.put_document(key(kind=DocumentKind.BACKTEST), body)
+    return _discount(result) if trial.is_governed and not is_trusted else result
 
 
 def _discount(result: BacktestResult) -> BacktestResult:
-    if result.effect == _EFFECTS[Verdict.SAFE]:
+    if result.effect in {_EFFECTS[Verdict.SAFE], _ROUTINE}:
         return replace(result, effect=f"This result does not shorten its rollout: {UNTRUSTED}.")
     return result
 
@@ -205,7 +218,8 @@ def _build_event(trial: Trial, result: BacktestResult, actor: str) -> AuditEvent
         namespace=trial.namespace,
         deployment=trial.status.deployment,
         digest=result.digest,
-        data={key: getattr(result, key) for key in kept},
+        data={key: getattr(result, key) for key in kept}
+        | ({"refit": trial.refit.describe()} if trial.refit else {}),
     )
 
 
@@ -213,10 +227,13 @@ def _judge(trial: Trial, rows: ScoredRows, backtest: Backtest) -> BacktestResult
     status = judge_backtest(trial.spec, trial.status, backtest)
     found = summarize_backtest(trial.spec, status)
     assert found is not None
+    refit, effect = found.refit.result.value if found.refit else "", _EFFECTS[found.verdict]
+    if (found.verdict, refit) == (Verdict.INCONCLUSIVE, RefitResult.ROUTINE):
+        effect = _ROUTINE
     return BacktestResult(
         verdict=found.verdict,
         message=str(found.message),
-        effect=_EFFECTS[found.verdict] if trial.spec.strategy.backtest else _NO_STEP,
+        effect=effect if trial.spec.strategy.backtest else _NO_STEP,
         candidate=hide_passwords(trial.candidate.uri),
         digest=trial.candidate.digest,
         stable=hide_passwords(trial.stable.uri),
@@ -228,6 +245,7 @@ def _judge(trial: Trial, rows: ScoredRows, backtest: Backtest) -> BacktestResult
         submission=backtest.submission,
         gates=tuple(_list_gates(trial.spec, status)) if backtest.labels else (),
         notes=rows.notes,
+        refit=refit,
     )
 
 

@@ -49,9 +49,11 @@ class BacktestResult:
         labels: How many of them have a label.
         left_out: The numbers of the other rows, by reason.
         submission: One more than the number of earlier backtests with these rows or this candidate.
-            0 if there was nothing to judge, in which case the result is not stored.
+            0 if there were no labels to judge.
         gates: The result of each gate.
         notes: What was tested, and what was assumed.
+        refit: Under `retraining`, `Routine` if the candidate can pass on its recipe's proof, or
+            else `Unusual`, `Unproven` or `Excluded`. Empty if it has no validation on history.
     """
 
     verdict: str
@@ -68,6 +70,12 @@ class BacktestResult:
     submission: int = field(repr=False)
     gates: tuple[BacktestGate, ...] = field(repr=False)
     notes: tuple[str, ...] = field(repr=False)
+    refit: str = field(default="", repr=False)
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether there was anything for a rollout to judge."""
+        return bool(self.submission or self.refit)
 
     def summarize(self) -> dict[str, str]:
         """Return what was tested, as text by title."""

@@ -3,8 +3,9 @@
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 from sluice_base.text import Text
@@ -22,6 +23,7 @@ from sluice_components.predict.progress import OnRows
 from sluice_components.project.load import load_project
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
+from sluice_core.phase import Outcome
 from sluice_core.types import REGISTRY_PREFIX, ModelComparison, Revision
 from sluice_kube.resources import Object, namespace_of
 from sluice_ledger.interface import Ledger
@@ -29,13 +31,17 @@ from sluice_operator.controller.restore import parse_status
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.rollout.backtest import list_backtest_gates
 from sluice_operator.rollout.model_interface import ModelInterface
+from sluice_operator.rollout.status import Status
 from sluice_package.errors import PackageError
+from sluice_package.history import read_history
 from sluice_package.interface import describe_interface
 from sluice_package.objective import read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
 from sluice.services.backtest.judging import Trial, count_labels, submit
+from sluice.services.backtest.new_rows import NewRows, compare_new_rows, read_served
+from sluice.services.backtest.refit_check import check_refit
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.project import parse_source
 
@@ -121,6 +127,9 @@ def run_backtest(
             on_rows=lambda count: on_rows("scoring", count, None),
         )
         rows = _score_largest(list(_list_sources(job, options, place, trial.status.deployment)))
+        if place.spec.retraining and options.project and (history := read_history(candidate)):
+            score = partial(_score_new_rows, job, options.project, place.ledger, trial.status)
+            trial = replace(trial, refit=check_refit(read_history(stable), history, score))
     rows = replace(
         rows, source=options.title or rows.source, anchor_problem=problem or rows.anchor_problem
     )
@@ -137,6 +146,20 @@ def build_interface(package: ModelPackage) -> ModelInterface:
         objective=read_objective(package),
     )
     return ModelInterface.model_validate(plain | {"digest": package.digest})
+
+
+def _score_new_rows(
+    job: BacktestJob, project: Path, ledger: Ledger, status: Status, since: datetime
+) -> NewRows:
+    own = replace(job, candidate=job.stable, anchor=None, since=since, maturity=timedelta(0))
+    try:
+        rows = score_project(own, load_project(project))
+    except ComponentError as error:
+        return NewRows((f"the project's new rows cannot be scored ({error.code})",))
+    promoted = [one for one in status.history if one.outcome is Outcome.PROMOTED]
+    replaced = (old.revision for old, new in pairwise(promoted) if new.ended_at > since)
+    names = dict.fromkeys(one.name for one in (status.stable, *replaced) if one)
+    return compare_new_rows(rows, read_served(ledger, status.deployment, [*names]))
 
 
 def _compare(spec: Spec, stable: ModelPackage, candidate: ModelPackage) -> ModelComparison:

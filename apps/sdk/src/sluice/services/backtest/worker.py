@@ -45,7 +45,7 @@ def report_backtest(run: Callable[[], BacktestResult]) -> Report:
     except KNOWN_ERRORS as error:
         message = getattr(error, "without_data", "") or format_message(error)
         return Report(state=TrainingState.FAILED, message=message)
-    if result.submission:
+    if result.is_stored:
         return Report(state=TrainingState.SUCCEEDED, message=result.message)
     empty = f"{result.source} has no labelled row that is mature and new to both models."
     return Report(state=TrainingState.FAILED, message=" ".join((empty, *result.notes)))

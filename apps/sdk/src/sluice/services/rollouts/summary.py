@@ -225,6 +225,8 @@ def _describe_idle(snapshot: Snapshot) -> str:
         return f"The stable model {stable} does not serve requests."
     if last.get("code") == "AllStepsDone":
         return f"{stable} was promoted, and serves all requests."
+    if last.get("code") == "PromotedAsRefit":
+        return f"{stable} was promoted as a refit, and serves all requests."
     if last.get("outcome") in {None, Outcome.PROMOTED}:
         return f"{stable} serves all requests."
     return (
@@ -337,6 +339,10 @@ def _list_notes(snapshot: Snapshot) -> Iterator[str]:
 def _describe_backtest(snapshot: Snapshot) -> Iterator[str]:
     past = snapshot.view["backtest"]
     gates = list_current_gates(snapshot.body)
+    if gates and past.get("refit"):
+        yield f"refit: {past['refitMessage']}"
+        if not past["labels"]:
+            return
     if gates and past["verdict"] != "Inconclusive":
         yield f"backtest: {past['verdict']} on {past['labels']:,} labels from {past['source']}"
     elif any("wait" in one and needs_labels(one) for one in gates):  # its advice still applies

@@ -4,7 +4,7 @@ import re
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 
-from sluice_core.api.retraining import Retraining
+from sluice_core.api.retraining import AUTO_SCHEDULE, Retraining
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.api.validation.rule import Rule
 
@@ -56,8 +56,11 @@ RETRAINING = (
     ),
     _build_rule(
         "retraining-schedule-is-cron",
-        f"!has(self.schedule) || self.schedule.matches('{_CRON}')",
-        lambda given: given.schedule is None or re.fullmatch(_CRON, given.schedule),
+        f"!has(self.schedule) || self.schedule == '{AUTO_SCHEDULE}'"
+        f" || self.schedule.matches('{_CRON}')",
+        lambda given: (
+            given.schedule in {None, AUTO_SCHEDULE} or re.fullmatch(_CRON, given.schedule or "")
+        ),
         "schedule is not a valid cron expression; specify minute, hour, day, month and weekday, for"
         " example 30 4 * * 1",
     ),

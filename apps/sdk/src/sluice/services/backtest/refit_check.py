@@ -1,0 +1,168 @@
+"""Checks whether a training run is a routine refit of the recipe that produced the stable model.
+
+A corrupt table also corrupts its own validation. Every limit therefore comes from the stable
+model's package, which an earlier run has sealed, or from the ledger.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, datetime, time, timedelta
+from math import sqrt
+from typing import Final
+
+from sluice_core.backtest import RefitCheck, RefitResult
+from sluice_package.history import Cause, ColumnSummary, History, Origin, RowSummary
+
+from sluice.services.backtest.new_rows import NewRows
+
+_MIN_ROWS_KEPT: Final = 0.75
+_LATE_ROWS: Final = timedelta(days=28)
+"""Rows and labels may still be added to or corrected in the newest part of a table."""
+_CHANGE_FACTOR, _MIN_CHANGE = 1.5, 0.02
+_SHARE_SLACK: Final = 0.1
+_SCALE_FACTOR, _UNIT_FACTOR = 2, 8
+"""A spread can leave its range by the first factor through drift, but hardly by the second."""
+_VOLUME_FACTOR, _LOSS_FACTOR = 1.5, 1.25
+_MANY_VALUES: Final = 10
+
+
+def check_refit(
+    stable: History | None, new: History, score_new_rows: Callable[[datetime], NewRows]
+) -> RefitCheck:
+    """Compare the candidate's record with stable's.
+
+    Args:
+        stable: The record of the stable model, if it has one.
+        new: The record of the candidate.
+        score_new_rows: Tests the stable model on the table's rows from the given time on.
+    """
+    if stable is None or stable.last_day is None or stable.recipe != new.recipe:
+        changes = ", ".join(new.list_changes(stable)) if stable else ""
+        why = f"its recipe has changed ({changes})"
+        why = why if changes else "the stable model has no record of the same recipe"
+        return RefitCheck(result=RefitResult.EXCLUDED, reason=why)
+    earlier = [one for one in stable.origins if one.loss is not None]
+    if why := next(_check_table(stable, new), ""):
+        return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
+    if new.proof.verdict != "Safe" or not earlier:
+        why = new.proof.message if earlier else "the stable model has no validated refits"
+        why = f"its recipe is not proven: {why.removesuffix('.')}"
+        return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
+    since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
+    if why := next(_check_new_rows(earlier, new, lambda: score_new_rows(since)), ""):
+        return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
+    assert new.last_day is not None
+    change = _CHANGE_FACTOR * max(one.change or 0.0 for one in earlier)
+    return RefitCheck(
+        result=RefitResult.ROUTINE,
+        reason=f"was no worse than an older fit in {new.proof.wins} of {new.proof.periods} periods",
+        trained_until=datetime.combine(new.last_day, time(), UTC),
+        max_change=change + _MIN_CHANGE * bool(earlier[-1].data.labels.shares),
+    )
+
+
+def _check_table(stable: History, new: History) -> Iterator[str]:
+    """Yield how the table fails to continue the one that stable has learned from."""
+    assert stable.last_day is not None
+    if new.last_day is None or new.last_day <= stable.last_day:
+        yield f"its table has no labelled rows after {stable.last_day}, where stable's table ends"
+    if new.known_rows < _MIN_ROWS_KEPT * stable.known_rows:
+        yield f"its table has shrunk from {stable.known_rows:,} to {new.known_rows:,} labelled rows"
+    if new.proof.cause is Cause.REWRITTEN_ROWS:
+        yield new.proof.message.removesuffix(".")
+    # Training checks this against the champion, which need not be stable. If the oldest rows have
+    # expired, the features of the next ones can have lost their history.
+    digests = {(one.start, one.end): one.digest for one in new.periods[len(new.periods) // 4 + 1 :]}
+    settled = stable.last_day - _LATE_ROWS - timedelta(seconds=new.label_delay_seconds)
+    for one in (one for one in stable.periods if one.end <= settled):
+        if digests.get((one.start, one.end), one.digest) != one.digest:
+            yield f"the rows from {one.start} to {one.end} differ from those in stable's table"
+
+
+def _check_new_rows(
+    earlier: Sequence[Origin], new: History, score: Callable[[], NewRows]
+) -> Iterator[str]:
+    """Yield how the newest rows differ. Drift that the ledger has seen too is no fault."""
+    origins, known = _list_untested(earlier, new), [one.data for one in earlier]
+    parts = {f"the rows from {one.start} to {one.end}": one.data for one in origins}
+    parts |= {"the newest rows": new.newest} if new.newest else {}
+    for name, rows in parts.items():
+        yield from (f"in {name}, {one}" for one in _list_defects(known, rows))
+    scored = score()
+    yield from scored.problems
+    if not scored.matches_ledger:
+        for name, rows in parts.items():
+            yield from (f"in {name}, {one}" for one in _list_shifts(known, rows))
+        yield from filter(None, (_check_loss(earlier, one) for one in origins))
+
+
+def _list_untested(earlier: Sequence[Origin], new: History) -> list[Origin]:
+    """Return the new periods, except those that a fit has learned and then been tested after."""
+    last = new.origins[-1].start - timedelta(seconds=new.label_delay_seconds)
+    known = [one.data for one in earlier]
+    return [one for one in new.origins if one.end > last and one.data not in known]
+
+
+def _list_columns(
+    known: Sequence[RowSummary], rows: RowSummary
+) -> Iterator[tuple[str, list[ColumnSummary], ColumnSummary]]:
+    yield "the label", [one.labels for one in known], rows.labels
+    for name, column in rows.inputs.items():
+        if before := [one.inputs[name] for one in known if name in one.inputs]:
+            yield f"the column {name!r}", before, column
+
+
+def _list_defects(known: Sequence[RowSummary], rows: RowSummary) -> Iterator[str]:
+    """Yield what points to a fault, even if live requests have it too."""
+    noise = _SHARE_SLACK + 3 / rows.rows
+    if rows.duplicates > max(one.duplicates for one in known) + noise:
+        yield f"{rows.duplicates:.0%} of the rows are duplicates"
+    for name, before, column in _list_columns(known, rows):
+        fewest = min(*(one.distinct for one in before), rows.rows // _MANY_VALUES)
+        if column.missing > max(one.missing for one in before) + noise:
+            yield f"{name} is missing in {column.missing:.0%} of the rows"
+        elif column.distinct < min(fewest, 2) or column.distinct * _UNIT_FACTOR < fewest:
+            yield f"{name} has only {column.distinct} distinct values"
+        elif _has_other_spread(before, column, _UNIT_FACTOR):
+            yield f"{name} seems to have another unit"
+
+
+def _list_shifts(known: Sequence[RowSummary], rows: RowSummary) -> Iterator[str]:
+    """Yield the values that are far outside the range of the earlier periods."""
+    rates, rate = [one.rows / one.days for one in known], rows.rows / rows.days
+    if not min(rates) / _VOLUME_FACTOR <= rate <= max(rates) * _VOLUME_FACTOR:
+        yield f"a day has {rate:,.0f} rows instead of {min(rates):,.0f} to {max(rates):,.0f}"
+    for name, before, column in _list_columns(known, rows):
+        means = [one.mean for one in before if one.mean is not None]
+        error = max(one.deviation or 0.0 for one in before) / sqrt(rows.rows)
+        if column.mean is not None and _is_outside(means, column.mean, error):
+            usual = f"{min(means):.4g} to {max(means):.4g}"
+            yield f"{name} has a mean of {column.mean:.4g} instead of {usual}"
+        if _has_other_spread(before, column, _SCALE_FACTOR):
+            yield f"{name} has an unusual standard deviation of {column.deviation:.4g}"
+        for key, share in column.shares.items():
+            shares = [one.shares.get(key, 0.0) for one in before]
+            if _is_outside(shares, share, sqrt(share * (1 - share) / rows.rows)):
+                yield f"{name} is {key!r} in an unusual {share:.1%} of the rows"
+
+
+def _is_outside(values: Sequence[float], value: float, error: float) -> bool:
+    if not values:
+        return False
+    slack = (max(values) - min(values)) / 2 + 3 * error
+    return not min(values) - slack <= value <= max(values) + slack
+
+
+def _has_other_spread(before: Sequence[ColumnSummary], column: ColumnSummary, factor: int) -> bool:
+    spreads = [one.deviation for one in before if one.deviation is not None]
+    if column.deviation is None or not any(spreads):
+        return False
+    return not min(spreads) / factor <= column.deviation <= max(spreads) * factor
+
+
+def _check_loss(earlier: Sequence[Origin], new: Origin) -> str:
+    """Wrong labels raise the loss, and a leak lowers it."""
+    losses = [one.loss for one in earlier if one.loss is not None]
+    if new.loss is None or min(losses) / 2 <= new.loss <= max(losses) * _LOSS_FACTOR:
+        return ""
+    usual = f"{min(losses):.3g} to {max(losses):.3g}"
+    return f"the recipe's loss from {new.start} to {new.end} is {new.loss:.3g}, not {usual}"

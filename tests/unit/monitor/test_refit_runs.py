@@ -1,0 +1,47 @@
+"""When the next run starts after a refit."""
+
+import pytest
+from support.monitor.retraining_world import RetrainingWorld
+
+
+def shadow(refit: str, *, superseded: int = 0, **status) -> RetrainingWorld:
+    world = RetrainingWorld(schedule="auto")
+    world.advance(days=7)
+    world.end_training(version=2)
+    history = [{"outcome": "Superseded"}] * superseded
+    shown = {"phase": "Shadowing", "backtest": {"refit": refit}, "history": history} | status
+    world.set_status(attempt=2, candidate=world.revision(2), **shown)
+    world.change(data="more")
+    return world
+
+
+@pytest.mark.parametrize(
+    ("refit", "options", "is_replaced"),
+    [
+        ("Unusual", {}, True),
+        ("Unproven", {}, True),
+        ("Unusual", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, True),
+        ("Routine", {}, False),
+        ("Excluded", {}, False),
+        ("Unusual", {"superseded": 3}, False),
+        ("Unusual", {"traffic": {"peakWeight": 10}}, False),
+        ("Unusual", {"manualPause": {"action": "1"}}, False),
+    ],
+)
+def test_a_doubtful_refit_in_its_shadow_does_not_block_the_next_run(refit, options, is_replaced):
+    world = shadow(refit, **options)
+    world.advance(days=7)
+    assert bool(world.launcher.running) == is_replaced
+
+
+@pytest.mark.parametrize(("outcome", "days"), [("Promoted", 28), ("RolledBack", 7)])
+def test_only_a_promoted_run_chooses_the_automatic_interval(outcome, days):
+    world = RetrainingWorld(schedule="auto")
+    world.advance(days=7, hours=3)
+    world.end_training(version=2, every_days=28)
+    world.end_rollout(2, outcome)
+    world.change(data="more")
+    world.advance(days=days - 1)
+    assert not world.launcher.running
+    world.advance(hours=21)
+    assert world.launcher.running
