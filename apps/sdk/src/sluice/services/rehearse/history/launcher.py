@@ -2,14 +2,14 @@
 
 import io
 import json
-import os
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from collections.abc import Callable
+from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 
+from sluice_base.environment import override_variables
 from sluice_components.predict.job import LEDGER_URL, ModelChoice
 from sluice_components.register.signatures import SIGNING_KEY
 from sluice_components.registry import connect
@@ -54,11 +54,12 @@ class InlineLauncher:
         runner.inline_steps = frozenset(STEPS)
         self.workspace.mkdir(exist_ok=True)
         connect(self.registry)  # otherwise a second process would create the registry too
-        file = project or self.project
-        with _isolate():
-            return carry_out(
-                request, TrainingOptions(file=file, workspace=self.workspace, runner=runner)
-            )
+        file, unseen = project or self.project, io.StringIO()
+        options = TrainingOptions(file=file, workspace=self.workspace, runner=runner)
+        # A simulated run must stay out of the real audit log, and must not sign its model.
+        hidden = override_variables({LEDGER_URL: None, SIGNING_KEY: None})
+        with hidden, redirect_stdout(unseen), redirect_stderr(unseen):
+            return carry_out(request, options)
 
     def start(self, task: Task) -> str:
         """See `Launcher`."""
@@ -96,16 +97,3 @@ class InlineLauncher:
 
     def close(self) -> None:
         """See `Launcher`."""
-
-
-@contextmanager
-def _isolate() -> Iterator[None]:
-    """Keep a simulated run off the terminal and out of the real audit log, and do not sign it."""
-    hidden = {
-        name: os.environ.pop(name) for name in (LEDGER_URL, SIGNING_KEY) if name in os.environ
-    }
-    try:
-        with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
-            yield
-    finally:
-        os.environ.update(hidden)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from importlib import import_module
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -22,21 +23,25 @@ from sluice_components.project.load import load_project
 from sluice_components.project.source import Source
 from sluice_components.workspace import lock_workspace
 from sluice_core.api.load import load
+from sluice_core.api.retraining import AUTO_SCHEDULE
+from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.errors import SpecError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.retraining.launcher import Report, Request
+from sluice_monitor.retraining.policy import AUTO_DAYS
 from sluice_operator.local_mode.home import Home
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from sluice_package.atomic_write import write_text_atomically
 from sluice_pipelines.kubeflow.cron import find_next_time
+from threadpoolctl import threadpool_limits
 
 from sluice.services import defaults
 from sluice.services.deploy.new_file import write_new_file
 from sluice.services.installation.target import Target
-from sluice.services.messages.durations import parse_option
+from sluice.services.messages.durations import parse_label_delay
 from sluice.services.messages.notices import Listener, inform, listen
 from sluice.services.policy.label_options import parse_policy_options
 from sluice.services.policy.retraining_draft import RetrainedProject
@@ -103,13 +108,15 @@ class Replay:
             DataError: The table is unusable, or the first model cannot be trained.
             SpecError: The options, the deployment or the folder are unusable.
         """
-        self.options, self._delay = options, _parse_delay(options.label_delay)
+        self.options, self._delay = options, parse_label_delay(options.label_delay)
         project = self._read_history(stack)
         root = options.keep or Path(stack.enter_context(TemporaryDirectory(prefix="sluice-")))
         self.folder, start = root.resolve(), self._choose_start()
         self._claim_folder(project, start)
         stack.enter_context(lock_workspace(self.folder))
         stack.enter_context(_hide_logs())
+        import_module("sklearn.ensemble")  # the limit applies only to libraries that are loaded
+        stack.enter_context(threadpool_limits(1))  # on few rows, more threads only spin
         self.progress = progress = self._restore() or self._begin(start)
         self.world, home = progress.state.world, Home(root=self.folder / "home")
         home.create()
@@ -180,7 +187,11 @@ class Replay:
             self._exported = len(known)
 
     def _find_due_time(self) -> datetime:
-        return find_next_time(self.schedule, self.progress.switched_at)
+        last, created = self.progress.switched_at, self.progress.state.start - LONG_STEP
+        if self.schedule != AUTO_SCHEDULE:
+            return find_next_time(self.schedule, last)
+        chosen = (one.every_days for _, one in reversed(self.launcher.trained) if one.every_days)
+        return created + ((last - created).days + next(chosen, AUTO_DAYS)) * DAY
 
     def _run_until(self, end: datetime) -> None:
         earlier = len(self.launcher.trained)
@@ -270,6 +281,9 @@ class Replay:
         else:
             source = {"path": str(self.folder / files.TABLE)}
             write_draft("model", file, source, self.history.target, time=self._time)
+            if self._delay:  # before the first training, so that one validation is enough
+                with file.open("a", encoding="utf-8") as text:
+                    text.write(f"label_delay: {format_with_days(self._delay)}\n")
         model = self._train_or_raise()
         if self.options.policy is None:
             policy = parse_policy_options(max(self._delay, timedelta(seconds=1)))
@@ -347,19 +361,6 @@ def play_history(
         replay = Replay(stack, options)
         with show_count("playing days", replay.days - replay.progress.day) as on_day:
             return replay.run(on_day)
-
-
-def _parse_delay(given: str | timedelta) -> timedelta:
-    try:
-        if timedelta(0) <= (delay := parse_option(given)) <= 365 * DAY:
-            return delay
-    except ValueError:
-        pass
-    raise SpecError(
-        Text("{--label-delay} must be a duration from 0s to 365d, not {!r}", given),
-        hint="use a value such as 12h or 30d",
-        code="InvalidDuration",
-    )
 
 
 def _copy_database(source: Path, target: Path) -> None:
