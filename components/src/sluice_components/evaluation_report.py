@@ -276,6 +276,8 @@ class Baseline(ReportModel):
     """A description of the constant, for reports."""
     metrics: dict[str, float]
     """The same metrics as the model's, where they are defined for a constant."""
+    column: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    """The column that predicts instead of a constant."""
 
 
 class CheckState(StrEnum):
@@ -431,6 +433,8 @@ class Evaluation(ReportModel):
         refit = [self.refit.describe(days, may_be_sampled=bool(self.sample))] if self.refit else []
         sample = [self.sample.explain(self.rows)] if self.sample and self.sample.is_partial else []
         goal = [f"The objective is to {self.objective.describe()}."] if self.objective else []
+        if self.baseline and self.baseline.column:
+            goal.append(f"The baseline predicts {self.baseline.answer}.")
         return (*sample, *refit, *_describe_rule(self.output_rule, self.classes), *goal)
 
     @property
@@ -482,6 +486,12 @@ def format_metric(value: float | None) -> str:
     if value is None:
         return NOT_MEASURED
     return f"{value:.4f}" if abs(value) < 1 else format_value(value)
+
+
+def format_margin(interval: PredictionInterval) -> str:
+    """Return the distance from a prediction to its bounds, as a number or a formula."""
+    scale = f" times max({format_value(interval.least)}, abs(prediction))^{interval.power:g}"
+    return format_value(interval.margin) + (scale if interval.power else "")
 
 
 def tabulate_metrics(found: Evaluation) -> tuple[tuple[str, ...], list[tuple[str, ...]]]:

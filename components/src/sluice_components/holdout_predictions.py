@@ -224,6 +224,13 @@ def predict_numbers(
     )
 
 
+def fill_column(values: "pd.Series[Any]", said: RegressionPredictions) -> RegressionPredictions:
+    """Return a column as predictions. Where it is missing, it ties with the model."""
+    numbers = values.to_numpy(dtype=np.float64, na_value=np.nan)
+    predicted = np.where(np.isnan(numbers), said.predicted, numbers)
+    return replace(said, predicted=predicted, interval=None)
+
+
 def predict_again(model: Any, inputs: pd.DataFrame, known: AnyPredictions) -> AnyPredictions:
     """Predict modified inputs for the rows of `known`, keeping their true targets."""
     if isinstance(known, RegressionPredictions):

@@ -41,7 +41,7 @@ class Run:
         metrics: The metrics on the hold-out (test set).
         estimator: The full name of the estimator's class. Empty for an imported model.
         rejection: Why the model was rejected, or an empty string.
-        baseline: The metrics of the best constant prediction. Empty for a rejected model.
+        baseline: The metrics of the best constant or baseline column. Empty for a rejected model.
         checks: The acceptance rules and other checks. Empty for a rejected model.
         warnings: Findings of the evaluation that did not prevent registration.
         notes: How the columns were used, and suggestions for improving the project.

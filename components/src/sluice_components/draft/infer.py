@@ -17,6 +17,7 @@ from sluice_components.draft.changes import (
     state_changes,
 )
 from sluice_components.draft.columns import find_time
+from sluice_components.draft.forecast import Forecast, draft_forecast
 from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.names import is_id_name
 from sluice_components.draft.numeric_times import recognize_times
@@ -50,6 +51,7 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
     objective: StatedObjective | None = None,
     known: Collection[str] = (),
     time: str | None = None,
+    forecast: Forecast | None = None,
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -64,6 +66,7 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         objective: What the model is for, or None to infer it.
         known: The tables and columns that the user declares to be known at prediction time.
         time: The column with the time of each row, or None to infer it.
+        forecast: The series and the horizon, if the model forecasts.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
@@ -76,6 +79,8 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         require_known_names(main, linked, known)
         timed = choose_row_time(main.profile, time, target, now, has_links=bool(linked))
         main = replace(main, profile=timed)
+        if forecast:
+            return draft_forecast(name, main, target, forecast, now, known)
         if main.source.has_updates:
             versions, goal = read_versions(main), target or find_target(timed, None).name
             main = replace(main, profile=flag_changed(timed, versions, goal.strip(), known))

@@ -130,9 +130,9 @@ def draft_project(
     sections = [
         f"# Created from {source.title}. See docs/guides/project-file.md for more settings.",
         f"name: {name}",
-        *_write_source(source, profile),
+        *write_source(source, profile),
         *(write_related(related, roles) if related else ()),
-        *_write_schema(roles, goal, profile),
+        *write_schema(roles, goal, profile),
         _write_target(goal, purpose),
         purpose.write(),
         *_write_features(roles, hints, learns_time=learns_time),
@@ -149,7 +149,7 @@ def draft_project(
     rows = describe_rows(sample, roles, goal)
     findings = (
         f"{profile.rows:,} rows, {len(profile.columns)} columns; {rows}",
-        *_tell_format(profile),
+        *tell_format(profile),
         f"target: {goal.column.name}, {_tell_goal(goal)}"
         + ("" if target else Text(" (guessed; choose another with {--target})")),
         purpose.describe(),
@@ -175,14 +175,16 @@ def _assign_roles(
     return adjust_roles(roles, related) if related else roles
 
 
-def _write_source(source: Source, profile: TableProfile) -> Iterator[str]:
+def write_source(source: Source, profile: TableProfile) -> Iterator[str]:
+    """Yield the `source` section."""
     keys = list_source_keys(source, profile.format)
     body = "\n".join(f"  {key}: {write_value(value)}" for key, value in keys.items())
     doubts = "".join(f"\n  {write_comment(str(doubt))}" for doubt in profile.doubts)
     yield f"source:\n{body}{doubts}"
 
 
-def _write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> Iterator[str]:
+def write_schema(roles: Sequence[Role], goal: Goal, profile: TableProfile) -> Iterator[str]:
+    """Yield the `schema` section, and `max_quarantined` if rare classes need it."""
     lines = [
         "# to reject impossible values, add `minimum`, `maximum` or `categories` to a column",
         "schema:",
@@ -372,7 +374,8 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
             )
 
 
-def _tell_format(profile: TableProfile) -> Iterator[str]:
+def tell_format(profile: TableProfile) -> Iterator[str]:
+    """Yield the findings about the header and the encoding."""
     for name in profile.repeated:
         yield f"{name}: not used, because several columns have this name; rename them in the file"
     for name, reason in _list_incomplete(profile):

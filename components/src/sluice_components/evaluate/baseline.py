@@ -24,7 +24,9 @@ from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
+    fill_column,
 )
+from sluice_components.plural import format_count
 from sluice_components.project.checks import BaselineCheck
 from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
@@ -54,6 +56,13 @@ class ConstantAnswer:
     """For regression, the mean, which is used for squared-error metrics."""
     objective: Objective | None = None
     """The model's objective, which decides the metrics that are compared."""
+    column: str | None = None
+    """The column that predicts instead of a constant."""
+
+    @property
+    def title(self) -> str:
+        """What messages call the baseline."""
+        return "the baseline" if self.column else "a constant baseline"
 
     def is_relevant(self, metric: AnyMetric) -> bool:
         """Return False for a metric on which a constant can beat a good model of this objective."""
@@ -85,7 +94,7 @@ class ConstantAnswer:
         kinds = {metric.value: metric for metric in (*Metric, *RegressionMetric)}
         values = ((name, measure(kinds[name], self.choose(kinds[name]))) for name in names)
         found = {name: value for name, value in values if value is not None}
-        return Baseline(answer=self.text, metrics=found)
+        return Baseline(answer=self.text, metrics=found, column=self.column)
 
 
 def build_constant(learned: NDArray[Any], said: AnyPredictions) -> ConstantAnswer | None:
@@ -110,6 +119,13 @@ def build_constant(learned: NDArray[Any], said: AnyPredictions) -> ConstantAnswe
         ranking=shares,
     )
     return ConstantAnswer(text=f"always {said.classes[commonest]!r}", usual=usual)
+
+
+def build_column_baseline(values: "pd.Series[Any]", said: RegressionPredictions) -> ConstantAnswer:
+    """Build a baseline from a column. Where that is missing, it ties with the model."""
+    missing, name = int(values.isna().sum()), str(values.name)
+    ties = f", with ties in {format_count(missing, 'row')} without it" if missing else ""
+    return ConstantAnswer(text=name + ties, usual=fill_column(values, said), column=name)
 
 
 def _build_number(learned: NDArray[np.float64], said: RegressionPredictions) -> ConstantAnswer:
@@ -154,7 +170,7 @@ def check_baseline(
         for name in names
     )
     advice = "" if state is CheckState.PASSED else f"; {remedy}"
-    reason = f"this model {relation} a constant baseline: {values}{advice}"
+    reason = f"this model {relation} {constant.title}: {values}{advice}"
     return CheckResult(name="baseline", state=state, reason=reason)
 
 
@@ -168,8 +184,14 @@ def _find_shortfall(said: AnyPredictions, constant: ConstantAnswer, rule: Baseli
         )
     if interval.low > rule.margin:
         return ""
+    if not rule.confidence:
+        ours, theirs = (format_value(measure(rule.metric, one) or 0.0) for one in pair)
+        return (
+            f"the model does not beat {constant.title} ({constant.describe(rule.metric)}): "
+            f"{rule.metric} {ours} vs. {theirs}; add features that are known in advance, or history"
+        )
     return (
-        f"the model does not clearly beat a constant baseline ({constant.describe(rule.metric)}): "
+        f"the model does not clearly beat {constant.title} ({constant.describe(rule.metric)}): "
         f"{rule.metric} improves by {interval.low:+.4f} to {interval.high:+.4f} "
         f"({rule.confidence:.0%} interval), but the whole interval must be above {rule.margin:g}; "
         "improve the model, or hold out more rows"

@@ -93,11 +93,12 @@ def chart_importances(importances: Sequence[Importance], metric: str) -> Bars:
 def chart_history(history: History) -> Chart:
     """Return the loss at each origin, beside those of an older fit and of a naive baseline."""
     origins = history.origins
+    naive = origins[-1].naive_column or "a constant from the last 4 weeks"
     times = [datetime.combine(one.start, time(), UTC).timestamp() for one in origins]
     series: dict[str, tuple[Colour, list[float | None]]] = {
         "Refit": ("candidate", [one.loss for one in origins]),
         "Older fit": ("stable", [one.older_loss for one in origins]),
-        "Naive: a constant from the last 4 weeks": ("muted", [one.naive_loss for one in origins]),
+        f"Naive: {naive}": ("muted", [one.naive_loss for one in origins]),
     }
     lines = [
         Line(

@@ -141,7 +141,8 @@ def draw_pictures(found: Evaluation) -> list[Picture]:
         text = "Actual against predicted values"
         pictures.append(Picture("Predicted and actual", text, actual_plot(found.actual)))
     if found.residuals:
-        svg = residual_plot(found.residuals, found.interval.margin if found.interval else None)
+        margin = found.interval.margin if found.interval and not found.interval.power else None
+        svg = residual_plot(found.residuals, margin)
         pictures.append(Picture("Residuals", "Errors against predicted values", svg))
     if found.classes:
         correct = sum(row[index] for index, row in enumerate(found.confusion))

@@ -82,7 +82,8 @@ def _rank_correlation(predictions: RegressionPredictions) -> float:
 def _interval_coverage(predictions: RegressionPredictions) -> float | None:
     if predictions.interval is None:
         return None
-    return float((_absolute_error(predictions) <= predictions.interval.margin).mean())
+    margins = predictions.interval.find_margins(predictions.predicted)
+    return float((_absolute_error(predictions) <= margins).mean())
 
 
 ROW_ERRORS: Final[Mapping[RegressionMetric, Callable[[RegressionPredictions], Numbers | None]]] = (

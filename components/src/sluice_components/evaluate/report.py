@@ -17,8 +17,8 @@ from sluice_components.evaluation_report import (
     RuleResult,
     Search,
     Slice,
+    format_margin,
     format_metric,
-    format_value,
     tabulate_metrics,
 )
 from sluice_components.markdown import escape_markdown, format_table
@@ -155,7 +155,7 @@ def _interval_table(found: Evaluation) -> Table | None:
     facts = (
         ("target coverage", f"{found.interval.coverage:.1%}"),
         ("coverage on the hold-out", f"{found.metrics['interval_coverage']:.1%}"),
-        ("bounds", f"the prediction ± {format_value(found.interval.margin)}"),
+        ("bounds", f"the prediction ± {format_margin(found.interval)}"),
         ("method", f"split conformal, on {found.interval.rows:,} training rows"),
     )
     return ("prediction interval", "value"), facts

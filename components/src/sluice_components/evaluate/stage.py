@@ -19,7 +19,7 @@ from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
 from sluice_components.errors import ModelError, SourceError
 from sluice_components.evaluate.acceptance import check_rule
-from sluice_components.evaluate.baseline import build_constant
+from sluice_components.evaluate.baseline import build_column_baseline, build_constant
 from sluice_components.evaluate.champion import (
     Challenger,
     ChampionPackage,
@@ -130,6 +130,11 @@ class EvaluationConfig:
     tuned: TunedThreshold | None = None
     """Set if training chose the threshold of `output_rule`."""
 
+    @property
+    def baseline_column(self) -> str | None:
+        """The column that the model must beat, if there is one."""
+        return self.checks.baseline.column if self.checks.baseline else None
+
 
 def evaluate(
     model: Any,
@@ -184,6 +189,8 @@ def evaluate(
     ruled = [rule.metric.value for rule in config.acceptance]
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
+    if config.baseline_column and isinstance(predictions, RegressionPredictions):
+        constant = build_column_baseline(frame[config.baseline_column], predictions)
     refit = Refit(
         evaluated_rows=len(train.frame),
         mean_predictions=predictions.means,
@@ -334,7 +341,8 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
     config = TypeAdapter(EvaluationConfig).validate_python(unpack(demands))
     model = pickle.loads(Path(paths["model"]).read_bytes())  # noqa: S301 - made by `train`
     train = read_labelled_rows(paths["train"])
-    reported = (config.target, config.time, *config.group, *config.slices, *config.protected)
+    grouping = (*config.group, *config.slices, *config.protected)
+    reported = (config.target, config.time, config.baseline_column, *grouping)
     holdout = read_holdout(paths["holdout"], reported, len(getattr(model, "classes_", ())))
     require_unseen_rows(train, holdout, trained_on)
     if interval:

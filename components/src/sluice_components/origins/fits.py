@@ -18,6 +18,7 @@ from sluice_components.holdout_predictions import (
     AnyPredictions,
     RegressionPredictions,
     class_texts,
+    fill_column,
     find_classes,
     predict_holdout,
     predict_numbers,
@@ -103,7 +104,7 @@ class Simulator:
             "variant": str(chosen),
             "loss": losses[str(chosen)],
             "variant_losses": losses,
-            "naive_loss": self._score_constant(start, rows),
+            **self._score_naive(start, rows, said[chosen]),
             "predictions": summarize_column(predictions, has_classes=self._has_classes),
         }
 
@@ -156,6 +157,15 @@ class Simulator:
         return round_figure(
             np.mean(losses ** (2 if self._metric is Metric.MEAN_SQUARED_ERROR else 1))
         )
+
+    def _score_naive(
+        self, origin: date, rows: pd.DataFrame, said: AnyPredictions
+    ) -> dict[str, Any]:
+        lags = self._project.features.lags
+        if not (lags and isinstance(said, RegressionPredictions)):
+            return {"naive_loss": self._score_constant(origin, rows)}
+        baseline = fill_column(rows[lags[0]], said)
+        return {"naive_loss": self._score(baseline), "naive_column": lags[0]}
 
     def _score_constant(self, origin: date, rows: pd.DataFrame) -> float:
         """Return the loss of the best constant for the newest four weeks of known labels."""

@@ -12,6 +12,7 @@ from sluice_package.history import History
 from sluice_components.evaluation_report import (
     Evaluation,
     Slice,
+    format_margin,
     format_metric,
     format_value,
     tabulate_metrics,
@@ -78,7 +79,7 @@ def _history(history: History) -> str:
 def _interval(found: Evaluation) -> Iterator[str]:
     if found.interval is not None:
         yield (
-            f"Prediction interval: ± {format_value(found.interval.margin)}, calibrated to cover "
+            f"Prediction interval: ± {format_margin(found.interval)}, calibrated to cover "
             f"{found.interval.coverage:.1%} of true values (split conformal, on "
             f"{found.interval.rows:,} training rows); on the hold-out it covers "
             f"{found.metrics['interval_coverage']:.1%}"

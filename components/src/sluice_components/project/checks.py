@@ -166,14 +166,19 @@ class Champion(Section):
 
 
 class BaselineCheck(Section):
-    """Requires the model to beat the best constant prediction."""
+    """Requires the model to beat the best constant prediction, or a column."""
 
     metric: AnyMetric
     """The metric to compare."""
+    column: ColumnName | None = Field(default=None, exclude_if=is_unset)
+    """A numeric column with the baseline's predictions, such as last week's value.
+
+    A row in which it is missing counts as a tie.
+    """
     margin: float = Field(default=0.0, ge=0)
     """Required improvement. The whole paired interval must be above this value."""
-    confidence: float = Field(default=0.95, gt=0.5, lt=1)
-    """Confidence level of the paired interval."""
+    confidence: float = Field(default=0.95, ge=0, lt=1)
+    """Confidence level of the paired interval. With 0, the measured improvement decides."""
 
 
 class StabilityCheck(Section):
@@ -244,7 +249,7 @@ class Checks(Section):
     objective: bool = Field(default=True, exclude_if=bool)
     """With `champion`, reject a model that clearly fails at the champion's objective."""
     baseline: BaselineCheck | None = None
-    """Require the model to beat a constant prediction."""
+    """Require the model to beat a constant prediction, or a column."""
     stability: StabilityCheck | None = None
     """Require predictions to be robust to a little noise."""
     fairness: FairnessCheck | None = None

@@ -100,6 +100,12 @@ class Features(Section):
 
     With `auto`, the final fit of `refit` uses the encoding that did better in past periods.
     """
+    lags: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    """For a forecast: the `numeric` features that are earlier values of the target, or their means.
+
+    The estimator learns the change from the first known one, relative to their mean size.
+    Prediction intervals then grow with the prediction, and `dates` have no day count or year.
+    """
     text: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
     """Free-text columns, encoded by word frequency (TF-IDF)."""
     words: int = Field(default=DEFAULT_WORDS, ge=1, exclude_if=_is_usual_number)
@@ -134,6 +140,10 @@ class Features(Section):
                 "list at least one column under `numeric`, `categorical`, `dates` or `text`",
                 code="NoFeatures",
             )
+        if others := [name for name in self.lags if name not in self.numeric]:
+            raise InvalidValueError(
+                f"`lags` has {others[0]!r}, so list it under `numeric` too", code="UnknownColumn"
+            )
         if self.many is not None and self.unseen is Unseen.REFUSE:
             raise InvalidValueError(
                 "`many` accepts unseen categories, which conflicts with `unseen: refuse`; remove "
@@ -161,6 +171,6 @@ class Features(Section):
         """Return a copy without the dropped features and with selection off. It may be empty."""
         left = {
             use: tuple(name for name in names if name not in dropped)
-            for use, names in self.by_use.items()
+            for use, names in (self.by_use | {"lags": self.lags}).items()
         }
         return self.model_copy(update={**left, "select": False})

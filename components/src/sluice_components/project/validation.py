@@ -476,6 +476,20 @@ def check_checks(
         yield from _check_gaps(checks.fairness, find_task(target, columns))
 
 
+def check_forecast(
+    columns: Columns, target: Target, features: Features, checks: Checks | None
+) -> Found:
+    """Check that lags and a baseline column are numbers that predict a numeric target."""
+    paths: list[KeyPath] = [("features", "lags")] if features.lags else []
+    if checks and checks.baseline and (column := checks.baseline.column):
+        paths.append(path := ("checks", "baseline", "column"))
+        yield from _check_exists(columns, column, path)
+        yield from _check_type(columns, column, (ColumnType.INTEGER, ColumnType.FLOAT), path)
+    for path in paths if find_task(target, columns) is Task.CLASSIFICATION else ():
+        message = "applies only to regression; remove it, or set `task: regression` on the target"
+        yield Problem(path=path, code="ConflictingFields", message=message)
+
+
 def _check_gaps(fairness: FairnessCheck, task: Task) -> Found:
     message = (
         "`mean_error` applies only to regression; limit `true_positive_rate`, `accuracy` or "
@@ -588,4 +602,5 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "quality", "time"), check_quality),
     (("columns", "target", "tune"), check_search),
     (("columns", "target", "protected", "checks"), check_checks),
+    (("columns", "target", "features", "checks"), check_forecast),
 )

@@ -149,11 +149,13 @@ def build_day_steps() -> Steps:
     ]
 
 
-def build_calendar_steps(*, is_timed: bool, is_cyclic: bool = False) -> Steps:
+def build_calendar_steps(
+    *, is_timed: bool, is_cyclic: bool = False, has_year: bool = True
+) -> Steps:
     """Return steps that extract year, month, weekday and optionally hour from one date column."""
     parts = (*_CALENDAR, _HOUR) if is_timed else _CALENDAR
     # With a single name, `attrgetter` would return a column instead of a tuple of them.
-    parts = (_CALENDAR[-1], parts[-1]) if is_cyclic else parts
+    parts = (_CALENDAR[-1], parts[-1]) if is_cyclic else parts[0 if has_year else 1 :]
     return [
         ("parts", FunctionTransformer(attrgetter(*parts))),
         ("columns", FunctionTransformer(np.column_stack)),

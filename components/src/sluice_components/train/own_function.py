@@ -12,11 +12,15 @@ from sluice_components.errors import TrainingError
 from sluice_components.project.features import Features, OwnFunction
 from sluice_components.train.own_columns import find_line
 
-_STEP: Final = "own_columns"
-"""The module whose source code is shipped with the project's module."""
 _ASKED_AGAIN: Final = 20
 _ROUNDING: Final = 1e-9
 """Tolerance relative to the largest value, because a single row is summed in a different order."""
+
+
+def import_shipped(module: str) -> Any:
+    """Import a module of this package so that its source code is shipped with the model."""
+    text = (files(__package__) / f"{module}.py").read_text(encoding="utf-8")
+    return import_text(name_module(module, text), text)
 
 
 def build_own_step(function: OwnFunction, inputs: pd.DataFrame) -> Any:
@@ -26,10 +30,8 @@ def build_own_step(function: OwnFunction, inputs: pd.DataFrame) -> Any:
         TrainingError: The function fails or would compute different values for requests. The
             message starts with the file and line.
     """
-    step_text = (files(__package__) / f"{_STEP}.py").read_text(encoding="utf-8")
-    step = import_text(name_module(_STEP, step_text), step_text)
     types = {name: str(dtype) for name, dtype in inputs.dtypes.items()}
-    own = step.OwnColumns(_import_function(function), function.file, types)
+    own = import_shipped("own_columns").OwnColumns(_import_function(function), function.file, types)
     try:
         _require_row_by_row(own.fit(inputs), inputs)
     except InvalidValueError as error:

@@ -12,6 +12,7 @@ inference for regression, J. Am. Stat. Assoc. 113(523), section 2.2.
 
 import math
 from collections.abc import Sequence
+from functools import partial
 from typing import Any, Final
 
 import numpy as np
@@ -25,6 +26,7 @@ from sluice_components.owners import identify_owners
 CALIBRATION_SHARE: Final = 0.2
 """Fraction of training rows used for calibration. Small tables use more if coverage needs it."""
 LARGEST_SHARE: Final = 0.5
+_POWERS: Final = (0.0, 0.25, 0.5, 0.75, 1.0)
 
 
 def choose_calibration_rows(
@@ -57,9 +59,17 @@ def choose_calibration_rows(
 
 
 def calibrate(
-    model: Any, inputs: pd.DataFrame, truth: NDArray[np.float64], coverage: float
+    model: Any,
+    inputs: pd.DataFrame,
+    truth: NDArray[np.float64],
+    coverage: float,
+    *,
+    is_scaled: bool = False,
 ) -> PredictionInterval:
     """Calibrate a prediction interval on rows that the model was not trained on.
+
+    A scaled margin grows with the power of the prediction that gives the smallest geometric mean of
+    the widths, in which a small series counts as much as a large one.
 
     Raises:
         TrainingError: The model rejects these rows.
@@ -73,9 +83,17 @@ def calibrate(
             " intervals with `target.interval: 0`",
             code="PredictionFailed",
         ) from error
-    return PredictionInterval(
-        coverage=coverage, margin=find_margin(truth - predicted, coverage), rows=len(truth)
+    errors, build = (
+        truth - predicted,
+        partial(PredictionInterval, coverage=coverage, rows=len(truth)),
     )
+    if not (is_scaled and truth.any()):
+        return build(margin=find_margin(errors, coverage))
+    least = float(np.quantile(np.abs(truth[truth != 0]), 0.05))
+    sizes = np.maximum(np.abs(predicted), least)
+    margins = {power: find_margin(errors / sizes**power, coverage) for power in _POWERS}
+    power = min(margins, key=lambda one: margins[one] * np.exp(one * np.log(sizes).mean()))
+    return build(margin=margins[power], power=power, least=least)
 
 
 def find_margin(errors: NDArray[np.float64], coverage: float) -> float:

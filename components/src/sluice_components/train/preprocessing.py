@@ -146,9 +146,12 @@ def _build_other_columns(
     means = build_mean_encoder(is_regression=is_regressor(estimator), seed=seed)
     yield "means", finish([("means", means)]), list(plan.many)
     is_cyclic = plan.features.calendar == "cyclic"
-    yield "days", finish(build_day_steps()), [] if is_cyclic else list(plan.features.dates)
+    has_trend = not (is_cyclic or plan.features.lags)  # lags already follow the trend
+    yield "days", finish(build_day_steps()), list(plan.features.dates) if has_trend else []
     for place, name in enumerate(plan.features.dates):
-        steps = build_calendar_steps(is_timed=name in plan.timed, is_cyclic=is_cyclic)
+        steps = build_calendar_steps(
+            is_timed=name in plan.timed, is_cyclic=is_cyclic, has_year=has_trend
+        )
         yield f"date {place}", finish(steps), name
     for place, words in enumerate(plan.words):
         steps = build_text_steps(plan, words, sparse=sparse, seed=seed)

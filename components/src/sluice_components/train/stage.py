@@ -35,7 +35,7 @@ from sluice_components.train.columns import plan_columns
 from sluice_components.train.estimator import build_estimator
 from sluice_components.train.feature_selection import select_features
 from sluice_components.train.feature_use import Examples
-from sluice_components.train.own_function import add_columns, build_own_step
+from sluice_components.train.own_function import add_columns, build_own_step, import_shipped
 from sluice_components.train.prediction_interval import calibrate, choose_calibration_rows
 from sluice_components.train.preprocessing import build_pipeline, use_dense_columns
 from sluice_components.train.threshold import ThresholdPlan, tune_threshold
@@ -100,12 +100,16 @@ def _build_model(
     learner: Any, features: Features, inputs: pd.DataFrame, seed: int
 ) -> tuple[Pipeline, int]:
     """Return the unfitted pipeline and the number of columns for categories and words."""
-    if features.function is None:
-        plan = plan_columns(inputs, features)
-        return build_pipeline(learner, plan, seed), plan.width
-    own = build_own_step(features.function, inputs)
-    plan = plan_columns(own.transform(inputs), add_columns(features, own))
-    return Pipeline([("own", own), *build_pipeline(learner, plan, seed).steps]), plan.width
+    first = []
+    if features.function:
+        own = build_own_step(features.function, inputs)
+        first, inputs, features = [("own", own)], own.transform(inputs), add_columns(features, own)
+    plan = plan_columns(inputs, features)
+    model = build_pipeline(learner, plan, seed)
+    if features.lags:
+        relative = import_shipped("lag_regressor").LagRegressor(model, features.lags)
+        model = Pipeline([("estimator", relative)])
+    return Pipeline([*first, *model.steps]), plan.width
 
 
 @report_permanent_failure()
@@ -142,7 +146,8 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
     interval: Plain = {}
     if coverage := plan.get("interval"):
         inputs, truth = select_inputs(unseen, features.names), unseen[target].to_numpy()
-        interval = {"interval": calibrate(trained.model, inputs, truth, coverage).model_dump()}
+        found = calibrate(trained.model, inputs, truth, coverage, is_scaled=bool(features.lags))
+        interval = {"interval": found.model_dump()}
         trained = fit(examples.frame)
     facts = trained.facts() | selection | interval | find_threshold(trained, frame, plan)
     Path(to).parent.mkdir(parents=True, exist_ok=True)

@@ -5,7 +5,7 @@ from typing import Any, Self
 from pydantic import BaseModel, ConfigDict, Field, FiniteFloat, model_validator
 
 from sluice_package.errors import ContractError
-from sluice_package.portable.output_rule import OutputRule
+from sluice_package.portable.output_rule import Array, OutputRule, scale_margin
 from sluice_package.schema import Column, ColumnType, Schema
 
 
@@ -24,6 +24,14 @@ class PredictionInterval(BaseModel):
     """Distance from the prediction to each bound, in the unit of the target."""
     rows: int = Field(ge=1)
     """Number of rows used to calibrate the margin, with a model that was not trained on them."""
+    power: float = Field(default=0.0, ge=0, le=1, exclude_if=lambda value: not value)
+    """The margin is multiplied by this power of the prediction's size."""
+    least: float = Field(default=0.0, ge=0, allow_inf_nan=False, exclude_if=lambda value: not value)
+    """A smaller prediction counts as having this size."""
+
+    def find_margins(self, predictions: Array) -> Array:
+        """Return the distance from each prediction to its bounds."""
+        return scale_margin(predictions, self.margin, self.power, self.least)
 
 
 class Contract(BaseModel):

@@ -76,7 +76,9 @@ class Origin(_Record):
     """The loss of the fit at `older_start`, which is at least four weeks older."""
     older_start: date | None = None
     naive_loss: float | None = None
-    """The loss of the best constant for the newest known rows."""
+    """The loss of the best constant for the newest known rows, or of `naive_column`."""
+    naive_column: str | None = None
+    """The first lag of a forecast."""
     variant_losses: dict[str, float] = Field(default_factory=dict)
     predictions: ColumnSummary | None = None
     change: float | None = None

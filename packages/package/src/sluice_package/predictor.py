@@ -92,7 +92,7 @@ class BasePredictor(ABC):
     def _add_interval(self, numbers: NDArray[np.float64]) -> Predictions:
         if self._interval is None:
             return Predictions(predictions=numbers.tolist(), confidences=None)
-        lower, upper = self._rule.find_interval(numbers, self._interval.margin)
+        lower, upper = self._rule.find_interval(numbers, self._interval.find_margins(numbers))
         return Predictions(predictions=numbers.tolist(), confidences=None, lower=lower, upper=upper)
 
 

@@ -1,7 +1,7 @@
 """`sluice init` and `sluice train`: create a project, then train and register its model."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from sluice.services.ci.provider import Provider
@@ -85,6 +85,15 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
             show_default=False,
         ),
     ] = None,
+    series: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="COLUMN", help="forecast each series that this column names; may be repeated"
+        ),
+    ] = None,
+    horizon: Annotated[
+        str | None, typer.Option(metavar="DURATION", help="how far ahead to forecast, such as 7d")
+    ] = None,
     ci: Annotated[
         Provider | None,
         typer.Option(
@@ -102,9 +111,9 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
         )
-    if (known or time) and not tables:
+    if (known or time or series or horizon) and not tables:
         raise typer.BadParameter(
-            "--time and --assume-known require a table; specify it with --from"
+            "--time, --assume-known, --series and --horizon require a table; specify it with --from"
         )
     from sluice.services.ci.workflow import plan_workflow, read_project_name
 
@@ -124,6 +133,8 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
             tables[1:],
             known=known or [],
             time=time,
+            series=series or [],
+            horizon=horizon,
         )
     elif not has_project:
         _write_template(name, file)
@@ -145,18 +156,14 @@ def _write_draft(
     source: dict[str, str],
     target: str | None,
     others: list[str],
-    *,
-    known: list[str],
-    time: str | None,
+    **options: Any,
 ) -> None:
     from sluice.services.project import write_draft
     from sluice_base.text import names_option
 
     from sluice_cli.output import console
 
-    for finding in (
-        findings := write_draft(name, file, source, target, others, known=known, time=time)
-    ):
+    for finding in (findings := write_draft(name, file, source, target, others, **options)):
         console.print(finding, markup=False, soft_wrap=True)
     if any(map(names_option, findings)):
         console.print(

@@ -6,13 +6,14 @@ import re
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
+from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.problem import format_path
 from sluice_components.project.avro_schemas import is_schema_file, read_schema
-from sluice_components.project.field_types import require_dns_label
+from sluice_components.project.field_types import parse_duration, require_dns_label
 from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.source import NAMING_KEYS, Source
@@ -20,6 +21,9 @@ from sluice_components.project.template import SCHEMA_FILE, commented_template
 from sluice_components.project.yaml_document import parse_value
 
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+
+if TYPE_CHECKING:
+    from sluice_components.draft.forecast import Forecast
 
 
 def require_name(name: str) -> None:
@@ -65,7 +69,7 @@ _SYMBOLS: Final = frozenset({"separator", "decimal", "thousands", "dates", "shee
 """Keys whose text, such as `,` or `%d.%m.%Y`, is not YAML once the shell has removed its quotes."""
 
 
-def write_draft(
+def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     name: str,
     file: Path,
     source: Mapping[str, str],
@@ -74,6 +78,8 @@ def write_draft(
     *,
     known: Sequence[str] = (),
     time: str | None = None,
+    series: Sequence[str] = (),
+    horizon: str | None = None,
 ) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
@@ -87,6 +93,8 @@ def write_draft(
             applies only to the first table, because each table counts its own versions.
         known: The tables and columns that are known at prediction time.
         time: The column with the time of each row, or None to infer it.
+        series: For a forecast, the columns that identify a series.
+        horizon: For a forecast, how far ahead it predicts, such as `7d`.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -108,7 +116,9 @@ def write_draft(
     infer = partial(
         infer_project, name, main, file.parent, target, others=linked, known=known, time=time
     )
-    draft = infer()
+    draft = infer(
+        forecast=_parse_forecast(series, horizon, is_single=not (linked or main.is_topic))
+    )
     if draft.other_classes and (workspace := file.parent / DEFAULT_WORKSPACE).is_dir():
         from sluice.services.installation.previous_version import find_previous_classes  # noqa: PLC0415 - slow
 
@@ -121,6 +131,25 @@ def write_draft(
     write_project_file(file, text)
     load_project(file)
     return list(draft.findings)
+
+
+def _parse_forecast(
+    series: Sequence[str], horizon: str | None, *, is_single: bool
+) -> "Forecast | None":
+    from sluice_components.draft.forecast import Forecast  # noqa: PLC0415 - slow to import
+
+    if not series and horizon is None:
+        return None
+    if not (series and horizon and is_single):
+        raise ProjectError(
+            Text("a forecast needs {--series}, {--horizon} and one table that is not a topic"),
+            hint="for a single series, add a column with its name",
+            code="ConflictingArguments",
+        )
+    try:
+        return Forecast(series=series, horizon=parse_duration(horizon))
+    except InvalidValueError as error:
+        raise ProjectError.wrap(error, Text("{--horizon}: ")) from None
 
 
 def write_template(name: str, file: Path) -> Path:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import numpy as np
 from sluice_package.portable.fields import list_keys
-from sluice_package.portable.output_rule import PROBABILITY_PREFIX, OutputRule
+from sluice_package.portable.output_rule import PROBABILITY_PREFIX, OutputRule, scale_margin
 from sluice_package.portable.problems import InvalidInputError, RequestProblem, format_value
 from sluice_package.portable.session import CompiledModel, SessionError
 from sluice_package.portable.table_parser import TableParser
@@ -82,7 +82,8 @@ class Model:
         if confidences is not None:
             outputs["confidence"] = confidences
         if self._interval is not None:
-            margin = self._interval["margin"]
+            stated = (self._interval.get(key, 0.0) for key in ("margin", "power", "least"))
+            margin = scale_margin(found.prediction, *stated)
             outputs["lower"], outputs["upper"] = self._rule.find_interval(found.prediction, margin)
         if probabilities and found.probabilities is not None:
             names = (PROBABILITY_PREFIX + name for name in self._classes)

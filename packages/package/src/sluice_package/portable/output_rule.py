@@ -34,7 +34,7 @@ class OutputRule:
             return numbers
         return np.where(np.isfinite(numbers), np.clip(numbers, self.minimum, self.maximum), numbers)
 
-    def find_interval(self, predictions: Array, margin: float) -> tuple[list[float], list[float]]:
+    def find_interval(self, predictions: Array, margin: Array) -> tuple[list[float], list[float]]:
         """Return the lower and upper bounds around clipped predictions."""
         return self.clip(predictions - margin).tolist(), self.clip(predictions + margin).tolist()
 
@@ -46,3 +46,8 @@ class OutputRule:
 
 
 NO_RULE: Final = OutputRule()
+
+
+def scale_margin(predictions: Array, margin: float, power: float, least: float) -> Array:
+    """Return each prediction's margin, given the fields of a `PredictionInterval`."""
+    return margin * np.maximum(np.abs(predictions), least) ** power

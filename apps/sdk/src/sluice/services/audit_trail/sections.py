@@ -205,7 +205,7 @@ def _describe_performance(given: Material) -> Section:
         number=3,
         title="Performance and limitations",
         tables=(
-            Table(f"Metrics{size}", rows, ("metric", "model", "constant baseline")),
+            Table(f"Metrics{size}", rows, ("metric", "model", "baseline")),
             *_list_groups("protected column", protected),
             *_list_groups("column", slices),
         ),

@@ -112,7 +112,7 @@ def _list_backtest(report: CheckReport) -> Iterator[str]:
 
 
 def _list_metrics(report: CheckReport) -> Iterator[str]:
-    yield "| Metric | Model | Constant baseline |\n| --- | ---: | ---: |"
+    yield "| Metric | Model | Baseline |\n| --- | ---: | ---: |"
     for name, value in islice(report.metrics.items(), _MAX_METRICS):
         constant = report.baseline.get(name)
         baseline = NOT_MEASURED if constant is None else format_value(constant)
