@@ -117,7 +117,7 @@ def _upload(project: Project, file: Path, installation: ClusterServices) -> str:
 
 
 def _copy_project(file: Path) -> str:
-    """Return the project's text, with shared views and Avro schemas in place of their files."""
+    """Return the project's text, with shared views and Avro schemas instead of their files."""
     stated = read_document(file).values
     whole, _ = inline_schemas(inline_views(stated, file.parent).values, file.parent)
     if whole == stated:
