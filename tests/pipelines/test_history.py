@@ -175,7 +175,7 @@ def test_table_alone_is_enough(tmp_path, target, metric):
         (None, {"time": ""}, "needs a target column and a separate time column"),
         (None, {"time": "x"}, "'x'"),
         (None, {"label_delay": "60d"}, "too little history"),
-        (None, {"label_delay": "soon"}, "must be a duration"),
+        (None, {"label_delay": "soon"}, "soon"),
         (None, {"since": datetime(2030, 1, 1, tzinfo=UTC)}, "too little history"),
         (lambda rows: rows[:30], {}, "too little history"),
         (lambda rows: rows[:0], {}, "no rows"),

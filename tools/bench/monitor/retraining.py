@@ -56,6 +56,11 @@ class Warehouse(Replay):
         return list(FAULTS)[place], (cycle + place) % 2 == 1
 
     @override
+    def find_due_time(self) -> datetime:
+        """With faults, "ungated" serves only the models of Sluice's runs, which saves time."""
+        return self.world.now + YEAR if self._every else super().find_due_time()
+
+    @override
     def export(self) -> None:
         now, trained = self.world.now, self.launcher.trained
         rows = self.history.select_known(now.timestamp()).to_pandas()
@@ -125,15 +130,17 @@ def play(name: str, delay: int, given: argparse.Namespace) -> tuple[Row, list[Ro
     return cell | {"CPU s": round(seconds), "MiB": memory}, broken
 
 
-def _trace(replay: Replay) -> None:
+def _trace(replay: Warehouse) -> None:
     """Print the runs and notifications of the last day."""
     since = replay.world.now - DAY
     for number, (at, report) in enumerate(replay.launcher.trained):
         if at >= since:
-            print(f"{at:%F %R} run {number}: {report.message}", flush=True)
+            print(f"{at:%F %R} run {number} {replay.find_fault(number) or ''}: {report.message}")
     for one in replay.site.state.messages.values():
         if one.time and one.time >= since and one.type != "started":
             print(f"{one.time:%F %R} {one.type} {one.model} {one.reason}: {one.message}")
+    if (check := replay.site.rollout.backtest) and replay.launcher.trained[-1][0] >= since:
+        print(f"  refit check: {check.refit}: {check.refit_message}")
 
 
 def _score(objective: Objective, labels: Any, predictions: Any) -> float:

@@ -1,5 +1,6 @@
 """Plays a history day by day, beside a model that is never retrained and one that always is."""
 
+import gc
 import logging
 import pickle
 import shutil
@@ -134,6 +135,8 @@ class Replay:
         if not (is_resumed := bool(progress.models)):
             inform(f"training the first model, to serve from {start:%F}")
             self._train_first(project, home)
+        gc.freeze()  # otherwise each full collection scans all libraries
+        stack.callback(gc.unfreeze)
         self.launcher.first_model = progress.models["never"]
         wanted = self._read_deployment()
         assert wanted.spec.retraining is not None
@@ -159,10 +162,10 @@ class Replay:
     def play_day(self) -> None:
         """Play the next day. If Sluice misses a scheduled run, "always" trains its own model."""
         progress, end = self.progress, self.world.now + DAY
-        if (due := self._find_due_time()) < end:
+        if (due := self.find_due_time()) < end:
             self._run_until(due)
             self._run_until(min(self.world.now + LONG_STEP / 4, end))
-        if self._find_due_time() < self.world.now:
+        if self.find_due_time() < self.world.now:
             file = self.folder / "always.yaml"
             uri = files.copy_without_checks(load_project(self.launcher.project), file)
             self._switch(self.world.now, self.launcher.train(Request(uri=uri), file).model)
@@ -186,7 +189,8 @@ class Replay:
             pq.write_table(known, self.folder / files.TABLE)
             self._exported = len(known)
 
-    def _find_due_time(self) -> datetime:
+    def find_due_time(self) -> datetime:
+        """Return when "always" needs its next model."""
         last, created = self.progress.switched_at, self.progress.state.start - LONG_STEP
         if self.schedule != AUTO_SCHEDULE:
             return find_next_time(self.schedule, last)
