@@ -60,6 +60,10 @@ def build_rows(days=42):
     return pd.DataFrame({"time": time, "x": x, "y": y})
 
 
+def add_stray_date(rows):
+    return pd.concat([rows, rows[:1].assign(time=pd.Timestamp("2042-01-01"))])
+
+
 @pytest.fixture
 def files(tmp_path):
     build_rows().sample(frac=1, random_state=0).to_parquet(tmp_path / "rows.parquet")
@@ -142,6 +146,8 @@ def test_interrupted_rehearsal_resumes_with_the_same_result(files):
 def test_table_alone_is_enough(tmp_path, target, metric):
     rows = build_rows(days=16)
     noisy = rows["x"] + np.random.default_rng(2).normal(0, 0.6, len(rows))
+    rows.loc[noisy > 1, "y"] = "return"
+    rows.loc[rows.index[-3:], "y"] = "complain"  # a class that the first model lacks
     rows = rows.assign(rare=(noisy > 1.7).astype(int), amount=50 + noisy)[["time", "x", target]]
     table, file, page = (tmp_path / name for name in ("rows.csv", "served.parquet", "page.html"))
     rows.to_csv(table, index=False)
@@ -180,6 +186,7 @@ def test_table_alone_is_enough(tmp_path, target, metric):
         (lambda rows: rows[:30], {}, "too little history"),
         (lambda rows: rows[:0], {}, "no rows"),
         (lambda rows: rows.assign(time=rows["time"].shift(2)), {}, "2 of 4,032 rows have no valid"),
+        (add_stray_date, {}, "no rows for more than 365 days before 2042-01-01"),
         (lambda rows: rows.assign(y="buy"), {}, "'y'"),
     ],
 )

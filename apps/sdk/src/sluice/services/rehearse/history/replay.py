@@ -64,6 +64,8 @@ MONTHLY: Final = "0 4 1 * *"
 """The schedule of "always retrain", if the deployment has none."""
 MIN_ROWS: Final = 50
 """The labelled rows that the first model needs."""
+LONGEST_GAP: Final = 365 * DAY
+"""A longer gap is probably a wrong date, and would take hours to play."""
 SAVE_DAYS: Final = 14
 """The simulated days between two checkpoints."""
 
@@ -260,6 +262,16 @@ class Replay:
                 f" and the {len(history.times):,} rows are from {first:%F} to {last:%F}",
                 hint=Text("use a longer table, or change {--since} or {--label-delay}"),
                 code="TooFewRows",
+            )
+        times = history.times[history.times >= start.timestamp()]
+        for after in times[1:][times[1:] - times[:-1] > LONGEST_GAP.total_seconds()]:
+            raise DataError(
+                f"{history.source.title}: there are no rows for more than {LONGEST_GAP.days} days"
+                f" before {datetime.fromtimestamp(after, UTC):%F}",
+                hint=Text(
+                    "correct or remove the rows after the gap, or start later with {--since}"
+                ),
+                code="InvalidTime",
             )
         return start
 

@@ -10,7 +10,6 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_core.api.scalars import format_with_days
-from sluice_judge.pairs.rows import UNKNOWN_CLASS
 from sluice_ledger.records import canonical_text
 from sluice_operator.notifications.events import EventType
 from sluice_package.atomic_write import write_text_atomically
@@ -143,6 +142,8 @@ def build_report(
     served = requests[requests["prediction"].notna()].drop(columns="weight")
     if objective.goal is not Goal.AMOUNT:
         served = _restore_classes(site, served)
+    if zone := getattr(site.history.table[site.history.time].type, "tz", None):
+        served = served.assign(time=served["time"].dt.tz_localize("UTC").dt.tz_convert(zone))
     return HistoryReport(served=served.reset_index(drop=True), details=details)
 
 
@@ -168,11 +169,9 @@ def _restore_classes(site: Installation, served: pd.DataFrame) -> pd.DataFrame:
     cells = pd.Series(site.history.table[site.history.target].to_pylist(), dtype=object)
     if (numbers := pd.to_numeric(cells, errors="coerce")).map(canonical_text).eq(site.labels).all():
         cells = cells if cells.map(type).eq(bool).any() else numbers  # the cells of a CSV are text
-    spellings = cells.groupby(site.labels).first().drop(UNKNOWN_CLASS, errors="ignore")
+    spellings = cells.groupby(site.labels).first()
     target = site.load(site.launcher.first_model).training.target
     if target and target.above is not None:
         return served
-    labels = served["label"].map(spellings).where(served["label"] != UNKNOWN_CLASS, cells)
-    return served.assign(
-        label=labels, prediction=served["prediction"].map(spellings)
-    ).infer_objects()
+    spelled = {name: served[name].map(spellings) for name in ("label", "prediction")}
+    return served.assign(**spelled).infer_objects()

@@ -39,7 +39,7 @@ class History:
         Raises:
             DataError: The table cannot be read, lacks a column, or has a row without a valid time.
         """
-        self.source, self.target = source, target
+        self.source, self.target, self.time = source, target, time
         self.job = BatchJob(model=ModelChoice(), source=source, target="", record=False)
         pieces = LocalPieces(stack.enter_context(open_spool()))
         self.rows = read_rows(self.job, TrainingSource(), (), pieces, lambda _: None)
@@ -77,7 +77,9 @@ class History:
         """Return each label as a model's class or as a number. A missing one is None or NaN."""
         labels = read_labels(self.target, [ModelRows("", package)], self.read_column)
         missing: Any = None if package.contract.classes else np.nan
-        return np.where(labels.known, labels.values, missing)
+        # A later model may learn a class that this one lacks.
+        names = labels.values if labels.texts is None else labels.texts
+        return np.where(labels.known, np.where(labels.unknown, names, labels.values), missing)
 
     def select_known(self, now: float) -> pa.Table:
         """Return the rows whose labels have arrived."""
