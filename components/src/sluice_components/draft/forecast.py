@@ -167,7 +167,8 @@ def _read_rows(table: Table, names: list[str]) -> pd.DataFrame:
 
 def _check_repeats(keys: pd.DataFrame) -> Iterator[str]:
     repeats = int(keys.duplicated().sum())
-    problem = f"{repeats:,} of {len(keys):,} rows repeat the {' and '.join(keys)} of another row"
+    names = " and ".join(keys.columns)
+    problem = f"{repeats:,} of {len(keys):,} rows repeat the {names} of another row"
     if repeats > len(keys) * MAX_QUARANTINED / 2:
         raise DataError(
             problem,
@@ -188,7 +189,8 @@ def _describe_series(rows: pd.DataFrame, series: list[str], time: str, lags: Lag
     )
     yield f"features: {', '.join(lags.names)}, and the calendar of {time}"
     yield f"baseline: the value {period.name(lags.steps[0])} earlier, which the model must beat"
-    steps = ((spans["max"] - spans["min"]) / period.length).round() + 1
+    seconds = (spans["max"] - spans["min"]).dt.total_seconds()
+    steps = (seconds / period.length.total_seconds()).round() + 1
     if gaps := int((steps - spans["nunique"]).clip(lower=0).sum()):
         yield (
             f"the series have gaps of {format_count(gaps, 'row')}, which count as unknown; if they"

@@ -70,8 +70,8 @@ def find_period(times: "pd.Series[Any]") -> Period:
     months = round(usual / _MONTH)
     is_calendar = months and abs(usual - months * _MONTH) < 3 * _DAY and (gaps % usual).any()
     period = Period(months * _MONTH, months) if is_calendar else Period(usual)
-    steps = gaps / period.length
-    is_whole = (steps - steps.round().clip(lower=1)).abs() <= (0.1 if is_calendar else 0)
+    steps = gaps.dt.total_seconds() / period.length.total_seconds()
+    is_whole = (steps - steps.round().clip(lower=1)).abs() <= (0.1 if is_calendar else 1e-9)
     if is_whole.mean() < _REGULAR or usual.microseconds:
         raise DataError(
             f"the times in {times.name!r} are irregular, so rows have no lags",

@@ -188,7 +188,7 @@ def _find_shortfall(said: AnyPredictions, constant: ConstantAnswer, rule: Baseli
         ours, theirs = (format_value(measure(rule.metric, one) or 0.0) for one in pair)
         return (
             f"the model does not beat {constant.title} ({constant.describe(rule.metric)}): "
-            f"{rule.metric} {ours} vs. {theirs}; add features that are known in advance, or history"
+            f"{rule.metric} {ours} vs. {theirs}"
         )
     return (
         f"the model does not clearly beat {constant.title} ({constant.describe(rule.metric)}): "

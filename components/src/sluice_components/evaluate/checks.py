@@ -15,7 +15,7 @@ from sluice_components.holdout_predictions import AnyPredictions
 from sluice_components.project.checks import Checks
 from sluice_components.project.metrics import RegressionMetric
 
-_PLAUSIBLE: Final = 0.2
+_PLAUSIBLE: Final = 0.1
 """A forecast with a smaller share of the baseline's error may be leaking its target."""
 
 

@@ -482,9 +482,9 @@ def check_forecast(
     """Check that lags and a baseline column are numbers that predict a numeric target."""
     paths: list[KeyPath] = [("features", "lags")] if features.lags else []
     if checks and checks.baseline and (column := checks.baseline.column):
-        paths.append(path := ("checks", "baseline", "column"))
-        yield from _check_exists(columns, column, path)
-        yield from _check_type(columns, column, (ColumnType.INTEGER, ColumnType.FLOAT), path)
+        paths.append(("checks", "baseline", "column"))
+        yield from _check_exists(columns, column, paths[-1])
+        yield from _check_type(columns, column, (ColumnType.INTEGER, ColumnType.FLOAT), paths[-1])
     for path in paths if find_task(target, columns) is Task.CLASSIFICATION else ():
         message = "applies only to regression; remove it, or set `task: regression` on the target"
         yield Problem(path=path, code="ConflictingFields", message=message)

@@ -153,7 +153,7 @@ def build_calendar_steps(
     *, is_timed: bool, is_cyclic: bool = False, has_year: bool = True
 ) -> Steps:
     """Return steps that extract year, month, weekday and optionally hour from one date column."""
-    parts = (*_CALENDAR, _HOUR) if is_timed else _CALENDAR
+    parts: tuple[str, ...] = (*_CALENDAR, _HOUR) if is_timed else _CALENDAR
     # With a single name, `attrgetter` would return a column instead of a tuple of them.
     parts = (_CALENDAR[-1], parts[-1]) if is_cyclic else parts[0 if has_year else 1 :]
     return [

@@ -5,7 +5,8 @@ from typing import Any, Self
 from pydantic import BaseModel, ConfigDict, Field, FiniteFloat, model_validator
 
 from sluice_package.errors import ContractError
-from sluice_package.portable.output_rule import Array, OutputRule, scale_margin
+from sluice_package.portable.columns import Array
+from sluice_package.portable.output_rule import OutputRule, scale_margin
 from sluice_package.schema import Column, ColumnType, Schema
 
 
