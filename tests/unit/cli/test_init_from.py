@@ -26,6 +26,18 @@ def test_a_table_becomes_a_project_that_loads(tmp_path):
     assert load_project(tmp_path / "sluice.yaml").target.column == "ill"
 
 
+def test_a_forecast_without_a_name_is_named_after_its_target(tmp_path):
+    rows = (f"2026-01-{day:02},{store},{day % 7}\n" for day in range(1, 32) for store in "ab")
+    (tmp_path / "rows.csv").write_text(f"day,store,Net Sales\n{''.join(rows)}")
+    options = ("--target", "Net Sales", "--series", "store", "--horizon", "7d")
+
+    written = sluice(tmp_path, "init", "--from", "rows.csv", *options)
+
+    assert written.returncode == 0, written.stderr
+    project = load_project(tmp_path / "sluice.yaml")
+    assert (project.name, project.features.lags[0]) == ("net-sales", "Net Sales_lag_7d")
+
+
 @pytest.mark.parametrize(("target", "has_advice"), [((), True), (("--target", "ill"), False)])
 def test_only_a_finding_about_an_option_explains_how_to_start_again(tmp_path, target, has_advice):
     rows = (f"{20 + n},{'yes' if n % 3 else 'no'}\n" for n in range(60))

@@ -1,5 +1,6 @@
 """`sluice init` and `sluice train`: create a project, then train and register its model."""
 
+import re
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -26,7 +27,9 @@ from sluice_cli.options import (
 def init(  # noqa: PLR0913, PLR0917 - one for each option
     name: Annotated[
         str | None,
-        typer.Argument(help="name of the model; optional with --ci for an existing project"),
+        typer.Argument(
+            help="name of the model; defaults to --target, or with --ci to the project's"
+        ),
     ] = None,
     file: ProjectOption = PROJECT_FILE,
     tables: Annotated[
@@ -120,7 +123,7 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
     from sluice_cli.output import print_text
 
     has_project = ci is not None and not tables and file.exists()
-    name = read_project_name(file, name) if has_project else name
+    name = read_project_name(file, name) if has_project else name or _name_after(target)
     if name is None:
         raise typer.BadParameter("specify a name for the model, as in `sluice init churn`")
     workflow = plan_workflow(ci, name, file) if ci else None  # fails before anything is written
@@ -140,6 +143,10 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
         _write_template(name, file)
     if workflow:
         print_text("\n".join((*workflow.write(), *(f"next: {one}" for one in workflow.advice))))
+
+
+def _name_after(target: str | None) -> str | None:
+    return re.sub(r"[^a-z0-9]+", "-", (target or "").lower()).strip("-") or None
 
 
 def _parse_source(tables: list[str], query: str | None, pairs: list[str] | None) -> dict[str, str]:
