@@ -195,7 +195,7 @@ class Replay:
         """Return when "always" needs its next model."""
         last, created = self.progress.switched_at, self.progress.state.start - LONG_STEP
         if self.schedule != AUTO_SCHEDULE:
-            return find_next_time(self.schedule, last)
+            return find_next_time(self.schedule, last) or datetime.max.replace(tzinfo=UTC)
         chosen = (one.every_days for _, one in reversed(self.launcher.trained) if one.every_days)
         return created + ((last - created).days + next(chosen, AUTO_DAYS)) * DAY
 

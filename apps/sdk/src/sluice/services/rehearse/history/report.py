@@ -136,7 +136,7 @@ def build_report(
         "compared_rows": len(scored),
         "schedule": schedule,
         "summary": summary,
-        "periods": [{"start": at.isoformat(), **compare(one.index)} for at, one in periods],
+        "periods": [{"start": f"{at:%FT%T}", **compare(one.index)} for at, one in periods],
         "messages": messages,
     }
     served = requests[requests["prediction"].notna()].drop(columns="weight")
@@ -167,8 +167,9 @@ def _build_frame(site: Installation, objective: Objective, served: Served) -> pd
 def _restore_classes(site: Installation, served: pd.DataFrame) -> pd.DataFrame:
     """Spell the classes as the history does, unless they are derived from a number."""
     cells = pd.Series(site.history.table[site.history.target].to_pylist(), dtype=object)
-    if (numbers := pd.to_numeric(cells, errors="coerce")).map(canonical_text).eq(site.labels).all():
-        cells = cells if cells.map(type).eq(bool).any() else numbers  # the cells of a CSV are text
+    numbers = pd.to_numeric(cells, errors="coerce")
+    if {*numbers.dropna().map(canonical_text)} == {*cells.dropna()}:  # a CSV has only text
+        cells = numbers
     spellings = cells.groupby(site.labels).first()
     target = site.load(site.launcher.first_model).training.target
     if target and target.above is not None:
