@@ -251,7 +251,7 @@ def judge(
             (
                 one
                 for one in calls
-                if one["day"] > start + scenario.delays[0]
+                if one["day"] >= start + scenario.delays[0]
                 and one["reason"] in {Signal.DECAY, Signal.LABEL_SHIFT}
             ),
             None,
