@@ -45,7 +45,11 @@ def fit_model(project: Project, folder: Path) -> tuple[dict[str, Any], dict[str,
 
 
 def run_stages(
-    project: Project, rows: pd.DataFrame | None, folder: Path, champion: ModelPackage | None = None
+    project: Project,
+    rows: pd.DataFrame | None,
+    folder: Path,
+    champion: ModelPackage | None = None,
+    **more: Any,
 ) -> ModelPackage:
     """Train on the rows, or else on the existing source. Each output is a file in the folder."""
     folder.mkdir(exist_ok=True)
@@ -63,6 +67,7 @@ def run_stages(
         selection=facts.get("selection"),
         tuned=facts.get("threshold"),
         split=arguments.plan,
+        **more,
     )
     if project.refit:
         paths |= {"model": str(folder / "final"), "rows": str(folder / "rows")}

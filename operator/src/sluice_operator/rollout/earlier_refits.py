@@ -41,14 +41,14 @@ def list_earlier_refits(status: Status, now: datetime) -> tuple[EarlierRefit, ..
 def update_earlier_refits(status: Status, seen: Observation) -> tuple[Status, tuple[Event, ...]]:
     """Add late labels. Harm withdraws the recipe's proof, and is undone unless it was repaired."""
     follow_up = status.follow_up
-    if follow_up is None or not follow_up.earlier:
+    if follow_up is None or not follow_up.earlier or status.phase not in IDLE_PHASES:
         return status, ()
     refits = [_add_windows(one, seen) for one in follow_up.earlier]
     first = next((at for at, one in enumerate(refits) if _find_harm(one)), len(refits))
     waiting = [one for one in refits[:first] if not _has_expired(one, seen.now)]
     follow_up = replace(follow_up, earlier=(*waiting, *refits[first:]))
     status = replace(status, follow_up=follow_up)
-    if first == len(refits) or status.phase not in IDLE_PHASES or follow_up.harm_proven:
+    if first == len(refits) or follow_up.harm_proven:
         return status, ()
     harmful, name = refits[first], _find_harm(refits[first])
     found = f"Gate {name} proved that the earlier refit {harmful.name} was harmful"

@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
-from sluice_core.phase import Phase
+from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Event, GateQuery, Observation, Revision, Verdict, Window
 from sluice_judge.gates import can_tally
@@ -91,11 +91,8 @@ def _drop_unused_backtest(state: GateState) -> GateState:
 
 def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
     """Return the queries of the scoring, and of a shadow whose attempt is no longer the last."""
-    parts = (
-        status.follow_up,
-        status.scoring,
-        *(status.follow_up.earlier if status.follow_up else ()),
-    )
+    earlier = status.follow_up.earlier if status.follow_up and status.phase in IDLE_PHASES else ()
+    parts = status.follow_up, status.scoring, *earlier
     gates = (one for part in parts if part for one in part.gates.values())
     return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
 

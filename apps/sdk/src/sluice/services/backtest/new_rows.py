@@ -1,11 +1,13 @@
-"""Tests the stable model on a table's new rows, and compares that with what it achieved live.
+"""Tests served models on a table's new rows, and compares that with what they achieved live.
 
 Drift changes both results alike, while a fault in the table changes only the first.
 """
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import date
 from typing import Final
 
 import numpy as np
@@ -20,9 +22,12 @@ from sluice_package.variation import DAY
 _MIN_ROWS: Final = 20
 _MAX_PAGES: Final = 50
 _NEWEST_DAYS: Final = 7
-_SAME, _SIMILAR = 1.15, 1.5
-"""The factor between two losses on the same days, of the same model and of different refits."""
+_SAME: Final = 1.15
+"""The factor within which two counts or two losses agree."""
 _CHANCE: Final = 0.95
+_MATCHED: Final = 0.7
+"""The share of a day's scores that must match. By chance, at most about 37% do."""
+_MAX_CORRECTED: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,15 +40,14 @@ class NewRows:
 
 
 def read_served(ledger: MonitoringStore, deployment: str, revisions: Sequence[str]) -> pd.DataFrame:
-    """Return the labelled predictions of these revisions. The first one is stable."""
+    """Return the labelled predictions of these revisions."""
     found = [
         (one.at // DAY, one.prediction, one.confidence, one.label, revision)
         for revision in revisions
         for one in _read_labelled(ledger, deployment, revision)
         if not one.is_selected
     ]
-    frame = pd.DataFrame(found, columns=["day", "prediction", "confidence", "label", "revision"])
-    return frame.assign(is_stable=frame["revision"] == revisions[0])
+    return pd.DataFrame(found, columns=["day", "prediction", "confidence", "label", "revision"])
 
 
 def _read_labelled(ledger: MonitoringStore, name: str, revision: str) -> Iterator[LabelledAnswer]:
@@ -57,37 +61,81 @@ def _read_labelled(ledger: MonitoringStore, name: str, revision: str) -> Iterato
             cursor = page.cursor
 
 
-def compare_new_rows(rows: ScoredRows, served: pd.DataFrame) -> NewRows:
-    """Judge the rows, for which the stable model has been scored as both models."""
+def find_main_revision(served: pd.DataFrame, last_day: date) -> str:
+    """Return the revision with the most labels in the week up to a day, or "" if none has any."""
+    end = pd.Timestamp(last_day).timestamp() // DAY
+    names = served["revision"][served["day"].between(end - _NEWEST_DAYS, end, "right")]
+    return str(names.mode()[0]) if len(names) else ""
+
+
+def compare_new_rows(rows: ScoredRows, served: pd.DataFrame, revisions: Sequence[str]) -> NewRows:
+    """Judge the rows that are new to the stable model.
+
+    Args:
+        rows: Their `candidate` is the stable model, and their `stable` may be an earlier one.
+        served: The result of `read_served`.
+        revisions: The names of these two models.
+    """
     if rows.left_out.get(f"in {CANDIDATE}'s training data", 0) > max(len(rows.labels), _MIN_ROWS):
         return NewRows(("most of its new rows are copies of older ones",))
     if rows.times is None or is_present(rows.labels).sum() < _MIN_ROWS:
         return NewRows()
-    columns = {"prediction": rows.stable.predictions, "confidence": rows.stable.confidences}
-    table = pd.DataFrame({"day": rows.times // DAY, "label": rows.labels, **columns})
-    table, is_numeric = table[is_present(rows.labels)], rows.labels.dtype.kind == "f"
-    parts = table, table[table["day"] > table["day"].max() - _NEWEST_DAYS]
-    found = [_compare(one, served, is_numeric=is_numeric) for one in parts]
-    problems = tuple(problem for one in found for problem in one.problems)
-    return NewRows(problems, all(one.matches_ledger for one in found))
+    days, is_numeric = rows.times // DAY, rows.labels.dtype.kind == "f"
+    base = pd.DataFrame({"day": days, "label": rows.labels})
+    tables = [
+        base.assign(revision=name, prediction=one.predictions, confidence=one.confidences)
+        for name, one in dict(zip(revisions, (rows.candidate, rows.stable), strict=True)).items()
+    ]
+    known = is_present(rows.labels)
+    parts = known, known & (days > days[known].max() - _NEWEST_DAYS)
+    whole, newest = (
+        _compare([one[part] for one in tables], served, is_numeric=is_numeric) for part in parts
+    )
+    labels = _check_labels(pd.concat(one[known] for one in tables), served, is_numeric=is_numeric)
+    return NewRows((*labels, *whole.problems, *newest.problems), newest.matches_ledger)
 
 
-def _compare(table: pd.DataFrame, served: pd.DataFrame, *, is_numeric: bool) -> NewRows:
-    """Use only the days on which the ledger has about as many labels, and so the same rows."""
-    ratios = table["day"].value_counts() / served["day"].value_counts()
-    days = ratios.index[ratios.between(1 / _SAME, _SAME)]
-    ours, live = (one[one["day"].isin(days)] for one in (table, served))
-    if len(ours) < max(len(table) / 2, _MIN_ROWS):
-        return NewRows(tuple(_check_chance(table, is_numeric=is_numeric)))
-    new, old = (_compute_losses(one, is_numeric=is_numeric) for one in (ours, live))
+def _check_labels(table: pd.DataFrame, served: pd.DataFrame, *, is_numeric: bool) -> Iterator[str]:
+    """Compare labels row by row. A score that occurs only once in a day identifies its request."""
+    keys, score = ["revision", "day", "score"], "prediction" if is_numeric else "confidence"
+    ours, live = (
+        one.assign(score=pd.to_numeric(one[score], errors="coerce").map("{:.5g}".format))
+        .astype({"day": float})
+        .drop_duplicates(keys, keep=False)
+        for one in (table, served)
+    )
+    both = ours.merge(live, on=keys)
+    matched, known = (Counter(one.set_index(keys[:2]).index) for one in (both, ours))
+    days = [day for day, rows in matched.items() if rows >= _MATCHED * known[day]]
+    both = both[both.set_index(keys[:2]).index.isin(days)]
+    differs = both["label_x"] != both["label_y"]
+    if is_numeric:
+        numbers = (pd.to_numeric(both[one], errors="coerce") for one in ("label_x", "label_y"))
+        differs = pd.Series(~np.isclose(next(numbers), next(numbers), rtol=0.01))
+    if differs.sum() > _MAX_CORRECTED * max(len(both), _MIN_ROWS * 3):
+        yield f"{differs.mean():.0%} of its new rows have another label than in the ledger"
+
+
+def _compare(tables: list[pd.DataFrame], served: pd.DataFrame, *, is_numeric: bool) -> NewRows:
+    """Use the days on which a revision has about as many labels, and so served the same rows."""
+    scored, live = (one.set_index(["revision", "day"]) for one in (pd.concat(tables), served))
+    counts = Counter(live.index)
+    days = [
+        key
+        for key, rows in Counter(scored.index).items()
+        if 1 / _SAME <= counts[key] / rows <= _SAME
+    ]
+    new, old = (
+        _compute_losses(one[one.index.isin(days)], is_numeric=is_numeric) for one in (scored, live)
+    )
+    if len(new) < max(len(tables[0]) / 3, _MIN_ROWS):
+        return NewRows(tuple(_check_chance(tables[0], is_numeric=is_numeric)))
     low, high = sorted((new.mean(), old.mean()))
-    factor = _SAME if live["is_stable"].mean() > 1 / _SAME else _SIMILAR
-    if high <= factor * low:
-        return NewRows(matches_ledger=new.mean() <= _SAME * old.mean())
-    if high - low <= 2 * np.hypot(new.sem(), old.sem()):
-        return NewRows()
-    figures = f"{new.mean():.3g} on its new rows, but live requests had {old.mean():.3g}"
-    return NewRows((f"the stable model has a loss of {figures} on the same days",))
+    # One standard error is enough, because the two means share nearly all their rows.
+    if high <= _SAME * low or high - low <= np.hypot(new.sem(), old.sem()):
+        return NewRows(matches_ledger=bool(high <= _SAME * low))
+    figures = f"{new.mean():.3g} on its new rows, but {old.mean():.3g} on the live requests"
+    return NewRows((f"the model that served has a loss of {figures} of the same days",))
 
 
 def _check_chance(table: pd.DataFrame, *, is_numeric: bool) -> Iterator[str]:

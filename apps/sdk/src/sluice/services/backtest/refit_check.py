@@ -5,7 +5,8 @@ model's package, which an earlier run has sealed, or from the ledger.
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from datetime import UTC, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta
+from functools import partial
 from math import sqrt
 from typing import Final
 
@@ -21,19 +22,19 @@ _CHANGE_FACTOR, _MIN_CHANGE = 1.5, 0.02
 _SHARE_SLACK: Final = 0.1
 _SCALE_FACTOR, _UNIT_FACTOR = 2, 8
 """A spread can leave its range by the first factor through drift, but hardly by the second."""
-_VOLUME_FACTOR, _LOSS_FACTOR = 1.5, 1.25
+_VOLUME_FACTOR, _LOSS_FACTOR, _LEAK_FACTOR = 1.5, 1.25, 1.5
 _MANY_VALUES: Final = 10
 
 
 def check_refit(
-    stable: History | None, new: History, score_new_rows: Callable[[datetime], NewRows]
+    stable: History | None, new: History, score_new_rows: Callable[[datetime, date], NewRows]
 ) -> RefitCheck:
     """Compare the candidate's record with stable's.
 
     Args:
         stable: The record of the stable model, if it has one.
         new: The record of the candidate.
-        score_new_rows: Tests the stable model on the table's rows from the given time on.
+        score_new_rows: Tests the stable model on the table's rows from a time up to a day.
     """
     if stable is None or stable.last_day is None or stable.recipe != new.recipe:
         changes = ", ".join(new.list_changes(stable)) if stable else ""
@@ -48,9 +49,10 @@ def check_refit(
         why = f"its recipe is not proven: {why.removesuffix('.')}"
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
     since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
-    if why := next(_check_new_rows(earlier, new, lambda: score_new_rows(since)), ""):
-        return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     assert new.last_day is not None
+    score = partial(score_new_rows, since, new.last_day)
+    if why := next(_check_new_rows(earlier, new, score), ""):
+        return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     change = _CHANGE_FACTOR * max(one.change or 0.0 for one in earlier)
     return RefitCheck(
         result=RefitResult.ROUTINE,
@@ -162,7 +164,7 @@ def _has_other_spread(before: Sequence[ColumnSummary], column: ColumnSummary, fa
 def _check_loss(earlier: Sequence[Origin], new: Origin) -> str:
     """Wrong labels raise the loss, and a leak lowers it."""
     losses = [one.loss for one in earlier if one.loss is not None]
-    if new.loss is None or min(losses) / 2 <= new.loss <= max(losses) * _LOSS_FACTOR:
+    if new.loss is None or min(losses) / _LEAK_FACTOR <= new.loss <= max(losses) * _LOSS_FACTOR:
         return ""
     usual = f"{min(losses):.3g} to {max(losses):.3g}"
     return f"the recipe's loss from {new.start} to {new.end} is {new.loss:.3g}, not {usual}"

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -40,7 +40,12 @@ from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
 from sluice.services.backtest.judging import Trial, count_labels, submit
-from sluice.services.backtest.new_rows import NewRows, compare_new_rows, read_served
+from sluice.services.backtest.new_rows import (
+    NewRows,
+    compare_new_rows,
+    find_main_revision,
+    read_served,
+)
 from sluice.services.backtest.refit_check import check_refit
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.project import parse_source
@@ -128,7 +133,7 @@ def run_backtest(
         )
         rows = _score_largest(list(_list_sources(job, options, place, trial.status.deployment)))
         if place.spec.retraining and options.project and (history := read_history(candidate)):
-            score = partial(_score_new_rows, job, options.project, place.ledger, trial.status)
+            score = partial(_score_new_rows, job, options.project, place, trial.status)
             trial = replace(trial, refit=check_refit(read_history(stable), history, score))
     rows = replace(
         rows, source=options.title or rows.source, anchor_problem=problem or rows.anchor_problem
@@ -149,17 +154,33 @@ def build_interface(package: ModelPackage) -> ModelInterface:
 
 
 def _score_new_rows(
-    job: BacktestJob, project: Path, ledger: Ledger, status: Status, since: datetime
+    job: BacktestJob, project: Path, place: Place, status: Status, since: datetime, last_day: date
 ) -> NewRows:
-    own = replace(job, candidate=job.stable, anchor=None, since=since, maturity=timedelta(0))
-    try:
-        rows = score_project(own, load_project(project))
-    except ComponentError as error:
-        return NewRows((f"the project's new rows cannot be scored ({error.code})",))
+    """With late labels, an earlier model has served the table's newest days, so score it too."""
+    assert status.stable is not None
+    name, family = status.stable.name, f"{status.stable.uri.rpartition('/')[0]}/"
     promoted = [one for one in status.history if one.outcome is Outcome.PROMOTED]
-    replaced = (old.revision for old, new in pairwise(promoted) if new.ended_at > since)
-    names = dict.fromkeys(one.name for one in (status.stable, *replaced) if one)
-    return compare_new_rows(rows, read_served(ledger, status.deployment, [*names]))
+    earlier = {
+        old.revision.name: old.revision
+        for old, new in pairwise(promoted)
+        if new.ended_at > since and old.revision.uri.startswith(family)
+    }
+    served = read_served(place.ledger, status.deployment, [*{name, *earlier}])
+    main = find_main_revision(served[served["revision"] != name], last_day)
+    with ExitStack() as stack:
+        other, _ = _open_anchor(earlier.get(main), place, stack)
+        if other is None or _list_inputs(other) != _list_inputs(job.stable):
+            other, main = job.stable, name
+        own = replace(job, stable=other, candidate=job.stable, anchor=None, since=since)
+        try:
+            rows = score_project(replace(own, maturity=timedelta(0)), load_project(project))
+        except (ComponentError, PackageError) as error:
+            return NewRows((f"the project's new rows cannot be scored ({error.code})",))
+    return compare_new_rows(rows, served, (name, main))
+
+
+def _list_inputs(package: ModelPackage) -> list[str]:
+    return [one.name for one in package.contract.input.columns]
 
 
 def _compare(spec: Spec, stable: ModelPackage, candidate: ModelPackage) -> ModelComparison:

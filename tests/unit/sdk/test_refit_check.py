@@ -1,0 +1,159 @@
+"""The backtest step tells a routine refit from a broken run. All models are really trained."""
+
+from contextlib import closing
+from datetime import UTC, datetime
+from functools import partial
+
+import numpy as np
+import pandas as pd
+import pytest
+import yaml
+from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
+from sluice_components.origins import stage
+from sluice_components.predict.job import ModelChoice
+from sluice_components.split_plan import parse_plan
+from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import BACKTEST
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_package.history import read_history
+from sluice_package.predictor import load_predictor
+from sluice_pipelines.arguments import build_arguments
+from support.ledger.rows import answered, truth
+from support.models.stages import build_project, run_stages
+
+DAYS, NEW = 126, 24 * 14
+"""The days of stable's table, and the rows that follow."""
+SPEC = {
+    "model": {"uri": "models:/rows@challenger"},
+    "retraining": {"project": "sluice.yaml"},
+    "strategy": {"type": "Shadow", "steps": [{"backtest": {}}, {"mirror": {"percent": 100}}]},
+}
+
+
+def draw():
+    x, z, noise = np.random.default_rng(0).normal(size=(3, 24 * DAYS + NEW))
+    time = pd.date_range("2024-01-01", periods=len(x), freq="h")
+    score = x + np.linspace(-1, 1, len(x)) * z + 0.5 * noise
+    return pd.DataFrame({"time": time, "x": x, "z": z, "y": (score > 0).astype(int)})
+
+
+ROWS = draw()
+FAULTS = {
+    "shuffled labels": lambda rows: rows.assign(y=np.random.default_rng(0).permutation(rows["y"])),
+    "shifted labels": lambda rows: rows.assign(y=np.roll(rows["y"], 1)),
+    "changed unit": lambda rows: rows.assign(x=rows["x"] * 100),
+    "truncated table": lambda rows: rows.sample(frac=0.3, random_state=0),
+    "stale partition": lambda rows: ROWS[: len(rows)].assign(time=rows["time"].to_numpy()),
+    "duplicating join": lambda rows: rows.loc[rows.index.repeat(1 + 2 * rows["y"])],
+    "leaked column": lambda rows: rows.assign(z=rows["z"] / 10 + 2 * rows["y"] - 1),
+    "lost feature": lambda rows: rows.assign(x=0.0),
+}
+
+
+def change(fault, count=NEW):
+    return pd.concat([ROWS[:-count], fault(ROWS[-count:])])
+
+
+def train(rows, folder, latest=None, **sections):
+    timed = {"time": "time", "refit": True, "split": {"method": "temporal", "holdout": 0.2}}
+    project = build_project(rows, "y", **timed | sections)
+    plan = parse_plan(build_arguments(project).plan)
+    validate = partial(stage.validate_history, str(folder / "clean"), project, plan, latest=latest)
+    package = run_stages(project, rows, folder, validate=validate)
+    plain = project.model_dump(mode="json", by_alias=True, exclude_unset=True)
+    (folder / "sluice.yaml").write_text(yaml.safe_dump(plain))
+    return package
+
+
+@pytest.fixture(scope="module")
+def stable(tmp_path_factory):
+    return train(ROWS[:-NEW], tmp_path_factory.mktemp("stable"))
+
+
+def serve(ledger, package, rows):
+    said = load_predictor(package).predict_columns({x: rows[x].to_numpy() for x in ("x", "z")})
+    times = (rows["time"] - pd.Timestamp(0)).dt.total_seconds()
+    ledger.append_predictions(
+        answered(str(at), said=str(one), confidence=float(sure), at=at)
+        for at, one, sure in zip(times, said.predictions, said.confidences, strict=True)
+    )
+    ledger.append_labels(
+        truth(str(at), str(y), at=at) for at, y in zip(times, rows["y"], strict=True)
+    )
+
+
+@pytest.fixture
+def check(stable, tmp_path):
+    """Train on a table, and return the check that the backtest has stored for the operator."""
+
+    def run(rows, live=None, **sections):
+        candidate = train(rows, tmp_path, read_history(stable), **sections)
+        status = {"phase": "Healthy", "stable": {"name": "churn-a", "uri": str(stable.folder)}}
+        body = {"metadata": {"name": "churn", "namespace": "default"}, "status": status}
+        now = datetime(2024, 6, 1, tzinfo=UTC)
+        with closing(SqliteLedger(tmp_path / "ledger.db", now.timestamp)) as ledger:
+            if live is not None:
+                serve(ledger, stable, live[-NEW:])
+            spec = Spec.model_validate(SPEC)
+            place = Place(body=body, spec=spec, registry="", ledger=ledger, actor="ann", now=now)
+            options = BacktestOptions(project=tmp_path / "sluice.yaml")
+            model = ModelChoice(uri=str(candidate.folder))
+            assert run_backtest(place, model, options, lambda *_: None).is_stored
+            key = DocumentKey(kind=DocumentKind.BACKTEST, deployment="churn", name=candidate.digest)
+            return BACKTEST.validate_json(ledger.get_document(key).body).refit
+
+    return run
+
+
+@pytest.mark.parametrize("live", [ROWS, None], ids=["with labels", "without labels"])
+def test_the_same_recipe_on_newer_rows_is_routine(check, live):
+    assert check(ROWS, live).result == "Routine"
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_fault_in_the_new_rows_is_unusual_even_without_labels_in_the_ledger(check, fault):
+    assert check(change(FAULTS[fault])).result == "Unusual"
+
+
+@pytest.mark.parametrize(
+    ("rows", "reason"),
+    [
+        (ROWS[: -NEW - 24], "no labelled rows after"),
+        (ROWS[len(ROWS) // 2 :], "has shrunk"),
+        (pd.concat([FAULTS["shifted labels"](ROWS[:-1500]), ROWS[-1500:]]), "differ from"),
+    ],
+    ids=["stale", "truncated", "rewritten"],
+)
+def test_a_table_that_does_not_continue_that_of_stable_is_unusual(check, rows, reason):
+    found = check(rows)
+    assert (found.result, reason in found.reason) == ("Unusual", True)
+
+
+def test_the_ledger_reveals_wrong_labels_that_stay_within_the_usual_range(check):
+    flipped = change(lambda rows: rows.assign(y=rows["y"] ^ (rows.index % 12 == 0)))
+    assert "another label than in the ledger" in check(flipped, ROWS).reason
+
+
+def test_the_ledger_reveals_wrong_inputs_that_stay_within_the_usual_range(check):
+    noise = np.random.default_rng(1).normal(size=NEW)
+    noisy = change(lambda rows: rows.assign(x=0.8 * rows["x"] + 0.6 * noise))
+    assert "on the live requests" in check(noisy, ROWS).reason
+
+
+@pytest.mark.parametrize(("is_live", "result"), [(True, "Routine"), (False, "Unusual")])
+def test_a_sudden_drift_is_routine_only_if_live_requests_have_it_too(check, is_live, result):
+    drifted = change(lambda rows: rows.assign(y=(rows["z"] > 0.5).astype(int)))
+    assert check(drifted, drifted if is_live else ROWS).result == result
+
+
+def test_a_changed_recipe_needs_its_own_proof(check):
+    found = check(ROWS, seed=7)
+    assert (found.result, found.reason) == ("Excluded", "its recipe has changed (parameters)")
+
+
+def test_a_recipe_without_a_proof_is_not_routine(check):
+    with_gap = pd.concat(
+        [ROWS[:-NEW], ROWS[-NEW:].assign(time=lambda x: x["time"] + pd.Timedelta(days=15))]
+    )
+    assert check(with_gap).result == "Unproven"
