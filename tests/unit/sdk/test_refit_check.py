@@ -46,7 +46,7 @@ FAULTS = {
     "truncated table": lambda rows: rows.sample(frac=0.3, random_state=0),
     "stale partition": lambda rows: ROWS[: len(rows)].assign(time=rows["time"].to_numpy()),
     "duplicating join": lambda rows: rows.loc[rows.index.repeat(1 + 2 * rows["y"])],
-    "leaked column": lambda rows: rows.assign(z=rows["z"] / 10 + 2 * rows["y"] - 1),
+    "leaked column": lambda rows: rows.assign(x=rows["x"] / 10 + 2 * rows["y"] - 1),
     "lost feature": lambda rows: rows.assign(x=0.0),
 }
 

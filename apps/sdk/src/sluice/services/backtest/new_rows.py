@@ -100,7 +100,7 @@ def _check_labels(table: pd.DataFrame, served: pd.DataFrame, *, is_numeric: bool
     keys, score = ["revision", "day", "score"], "prediction" if is_numeric else "confidence"
     ours, live = (
         one.assign(score=pd.to_numeric(one[score], errors="coerce").map("{:.5g}".format))
-        .astype({"day": float})
+        .astype({"revision": str, "day": float, "score": str})
         .drop_duplicates(keys, keep=False)
         for one in (table, served)
     )
