@@ -8,9 +8,13 @@ from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import API_VERSION, KIND, ModelDeployment
 
 
-@pytest.mark.parametrize(("more", "count"), [("", 1), ("reserve: {share: 0.1}", 0)])
+@pytest.mark.parametrize(
+    ("more", "count"), [("", 1), ("reserve: {share: 0.1}", 0), ("time: signed_up", 0)]
+)
 def test_retraining_on_all_rows_gives_a_warning(tmp_path, more, count):
-    (tmp_path / "sluice.yaml").write_text(f"{commented_template('loyal')}\n{more}\n")
+    text = commented_template("loyal").replace("\ntime: signed_up", "")
+    text = text.replace("temporal, holdout: 0.2, gap: 0s", "random, holdout: 0.2")
+    (tmp_path / "sluice.yaml").write_text(f"{text}\n{more}\n")
     steps = [{"backtest": {}}, {"mirror": {"percent": 100}}]
     spec = {
         "model": {"uri": "models:/loyal@challenger"},

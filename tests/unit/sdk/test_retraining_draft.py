@@ -1,5 +1,7 @@
 """`rollout init --retrain` fits the project to the deployment."""
 
+import re
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
@@ -18,7 +20,8 @@ from sluice_core.api.load import parse
 from sluice_core.errors import SpecError
 from support.messages import raises
 
-TEMPLATE = commented_template("loyal")
+TIMED = commented_template("loyal")
+TEMPLATE = re.sub("(?m)^time: .*", "", TIMED).replace("temporal, holdout: 0.2, gap: 0s", "random, holdout: 0.2")
 PLAIN = "\n".join(line for line in TEMPLATE.splitlines() if line and not line.startswith("#"))
 FIELDS = 'metric: Accuracy, comparison: Paired, margin: "0.02"'
 GATE = QualityGate(name="quality", fields=FIELDS, comment="")
@@ -56,10 +59,27 @@ def test_the_reserve_changes_one_line_of_the_project(tmp_path, text):
     assert added == {"reserve: {share: 0.1}" + "\r" * ("\r" in text)}
 
 
-def test_a_project_with_an_id_reserves_by_it_instead_of_its_newest_rows(tmp_path):
-    drafted = write_project(tmp_path, TEMPLATE.replace("#entity:", "entity:"))
-    add_reserve(drafted)
-    assert load_project(drafted.file).reserve_key == ("signed_up", "plan")
+@pytest.mark.parametrize("text", [TIMED, TIMED.replace("#entity:", "entity:")], ids=["", "ID"])
+def test_a_project_with_a_time_reserves_neither_its_newest_rows_nor_earlier_ones(tmp_path, text):
+    drafted = write_project(tmp_path, text)
+    assert (add_reserve(drafted), drafted.file.read_text()) == ((False, []), text)
+
+
+@pytest.mark.parametrize(
+    ("text", "days", "count"),
+    [
+        (TIMED, 7, 0),
+        (TIMED.replace("#label_delay:", "label_delay:"), 30, 0),
+        (TIMED.replace("#label_delay: 30d", "label_delay: 1d"), 1, 1),
+        (TEMPLATE, 0, 0),
+    ],
+    ids=["added", "longer", "shorter", "no time"],
+)
+def test_the_project_learns_when_labels_arrive(tmp_path, text, days, count):
+    drafted, warnings = write_project(tmp_path, text), []
+    with listen(Listener(warn=warnings.append)):
+        drafted.add_label_delay(timedelta(days=7))
+    assert (load_project(drafted.file).known_after.days, len(warnings)) == (days, count)
 
 
 @pytest.mark.parametrize(("rows", "share", "count"), [(20_000, 0.2, 0), (1000, 0.25, 1)])

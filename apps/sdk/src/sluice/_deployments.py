@@ -149,8 +149,8 @@ class Deployments(ClientBase):
                 only fraud is reported.
             batch: Whether the policy judges on `predict_batch` jobs instead of requests.
             server: Your own model server, instead of a registered model.
-            retrain: Whether drift and decay retrain the model. This may add `reserve` to the
-                project file.
+            retrain: Whether the model is retrained automatically. This may add `reserve` or
+                `label_delay` to the project file.
             project: The project file to retrain. Defaults to `sluice.yaml`.
         """
         from sluice.services.deploy.new_file import write_new_file

@@ -184,6 +184,8 @@ def write_deployment(
         ) from None
     report_draft(target, str(file), gate, labels)
     first = []
+    if retrained and labels:
+        retrained.add_label_delay(labels.maturity)
     if retrained and has_labels and retrained.add_reserve(rows):
         first.append(Text("{sluice train} to keep the reserved rows out of the first version too"))
     return format_next_steps(

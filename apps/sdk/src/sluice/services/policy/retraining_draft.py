@@ -4,6 +4,7 @@ import math
 import os
 import re
 from dataclasses import dataclass
+from datetime import timedelta
 from json import dumps
 from pathlib import Path
 from tempfile import NamedTemporaryFile
@@ -14,6 +15,7 @@ from sluice_base.text import Text
 from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
+from sluice_core.api.scalars import format_with_days
 from sluice_package.package import ModelPackage
 
 from sluice.services.messages.notices import inform, warn
@@ -52,11 +54,15 @@ class RetrainedProject:
         return _SETTINGS.format(runner=f"project: {dumps(path, ensure_ascii=False)}")
 
     def add_reserve(self, rows: int) -> bool:
-        """Add `reserve` to a project that refits on all its rows. Return whether it was added."""
-        if self.project.reserve or not self.project.refit:
+        """Add `reserve` to a project that refits on all its rows. Return whether it was added.
+
+        A project with a time gets none. Its newest rows are the most useful ones, and rows from
+        between the training rows say little about the future.
+        """
+        if self.project.reserve or self.project.time or not self.project.refit:
             return False
         percent = min(max(math.ceil(200 * BACKTEST_LABELS / rows), MIN_PERCENT), MAX_PERCENT)
-        line = f"reserve: {{share: {percent / 100:g}{self._format_key()}}}"
+        line = f"reserve: {{share: {percent / 100:g}}}"
         if not _add_line(self.file, line):
             warn(f"{self.file} could not be edited; add `{line}` to it, for backtests")
             return False
@@ -68,12 +74,16 @@ class RetrainedProject:
             )
         return True
 
-    def _format_key(self) -> str:
-        """Prefer a hash of the ID to the newest rows, which hold a change and immature labels."""
+    def add_label_delay(self, delay: timedelta) -> None:
+        """Add `label_delay` to a project with a time, unless it already waits that long."""
         project = self.project
-        if project.time and project.has_reserve_id and not project.owner:
-            return f", by: {dumps(project.entity, ensure_ascii=False)}"
-        return ""
+        if project.time is None or project.known_after >= delay:
+            return
+        line = f"label_delay: {format_with_days(delay)}"
+        if project.label_delay is None and _add_line(self.file, line):
+            inform(f"{self.file}: added `{line}`, so that past fits use only known labels")
+        else:
+            warn(f"{self.file}: set `{line}` in it, so that past fits use only known labels")
 
 
 def name_cron_job(model: str) -> str:
@@ -114,7 +124,7 @@ def _add_line(file: Path, line: str) -> bool:
     file = file.resolve()
     text = file.read_bytes().decode()
     end = "\r\n" if "\r\n" in text else "\n"
-    edited, count = re.subn(r"(?m)^#reserve: [^\r\n]*", lambda _: line, text, count=1)
+    edited, count = re.subn(rf"(?m)^#{line.partition(' ')[0]} [^\r\n]*", lambda _: line, text, count=1)
     content = (edited if count else f"{text.rstrip()}{end}{line}{end}").encode()
     try:
         with NamedTemporaryFile(dir=file.parent, suffix=file.suffix) as trial:

@@ -84,7 +84,7 @@ def _warn_without_reserve(file: Path) -> None:
     from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
 
     with suppress(CodedError):  # retraining reports an invalid project
-        if (project := load_project(file)).refit and project.reserve is None:
+        if (project := load_project(file)).refit and not (project.reserve or project.time):
             warn(
                 f"{file.name} refits on all rows, so retrained models have none for their backtest"
                 " and wait for new labels; add `reserve: {share: 0.1}` to it"
