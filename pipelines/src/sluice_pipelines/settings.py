@@ -182,7 +182,9 @@ STEPS: Final = {
         {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "12h"}
     ),
     "champion": _small_step(),
-    "evaluate": StepSettings(cpu="500m", memory="2Gi", memory_limit="8Gi"),
+    "evaluate": StepSettings.model_validate(
+        {"cpu": "500m", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
+    ),
     "refit": StepSettings.model_validate(
         {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
     ),

@@ -102,11 +102,15 @@ def test_nothing_sees_a_label_before_it_arrives(validate, days):
 
 
 def test_a_choice_waits_for_the_labels_of_its_evidence(validate):
-    prompt, late = (validate(draw(), refit_window="auto", label_delay=d) for d in ("0s", "1d"))
+    def extend(delay):
+        settings = {"refit_window": "auto", "label_delay": delay}
+        return validate(draw(207), latest=validate(draw(), **settings), **settings)
+
+    prompt, late = extend("0s"), extend("1d")
     assert prompt.origins[-1].variant.startswith("the newest 28 days")
     assert late.origins[-1].variant.startswith("all rows")
     assert late.choice.window_days == 28
-    assert "lowest loss" in late.choice.reasons[0]
+    assert "against" in late.choice.reasons[0]
 
 
 @pytest.mark.parametrize("expired", [0, 7], ids=["growing", "sliding"])
@@ -127,7 +131,9 @@ def test_rewritten_rows_are_measured_again_and_prove_nothing(validate, column):
     rows.loc[24 * 100, column] += 1
     second = validate(rows, champion=first)
     assert (second.proof.verdict, second.proof.cause) == (None, Cause.REWRITTEN_ROWS)
-    assert all(one.end <= rows["time"][2400].date() for one in second.origins if one in first.origins)
+    assert all(
+        one.end <= rows["time"][2400].date() for one in second.origins if one in first.origins
+    )
     assert validate(rows, champion=first, latest=second).proof == second.proof
 
 
@@ -208,7 +214,8 @@ def test_the_choice_follows_a_lasting_gain_but_not_noise(validate):
         return [choose_variant(variants, origins[:n])[0] for n in range(len(gains))]
 
     assert set(replay([0.2, -0.2] * 20)) == {variants[0]}
-    lasting = replay([0.2, -0.2] * 5 + [0.3, -0.1] * 15)
+    assert replay([0.02, -0.02] * 5 + [0.5, 0])[-1] == variants[1]
+    lasting = replay([0.2, -0.2] * 5 + [0.35, -0.05] * 15)
     assert lasting == sorted(lasting, key=variants.index)
     assert lasting[-1] == variants[1]
 

@@ -21,7 +21,9 @@ from sluice_core.errors import SpecError
 from support.messages import raises
 
 TIMED = commented_template("loyal")
-TEMPLATE = re.sub("(?m)^time: .*", "", TIMED).replace("temporal, holdout: 0.2, gap: 0s", "random, holdout: 0.2")
+TEMPLATE = re.sub("(?m)^time: .*", "", TIMED).replace(
+    "temporal, holdout: 0.2, gap: 0s", "random, holdout: 0.2"
+)
 PLAIN = "\n".join(line for line in TEMPLATE.splitlines() if line and not line.startswith("#"))
 FIELDS = 'metric: Accuracy, comparison: Paired, margin: "0.02"'
 GATE = QualityGate(name="quality", fields=FIELDS, comment="")
@@ -49,6 +51,11 @@ def test_the_deployment_follows_the_alias_of_the_project(tmp_path, namespace, ru
     manifest = parse_value(format_deployment("loyal", drafted.uri, GATE, retraining=settings))
     assert parse(manifest).spec.model.uri == "models:/loyal@next"
     assert manifest["spec"]["retraining"] == runner
+
+
+def test_a_project_with_a_time_is_retrained_as_often_as_its_history_suggests(tmp_path):
+    settings = write_project(tmp_path, TIMED).format_settings(tmp_path / "loyal.yaml", "")
+    assert parse_value(settings)["retraining"]["schedule"] == "auto"
 
 
 @pytest.mark.parametrize("text", [TEMPLATE, PLAIN, TEMPLATE.replace("\n", "\r\n")], ids=range(3))

@@ -18,6 +18,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sklearn.base import clone, is_regressor
+from sklearn.compose import ColumnTransformer
 from sluice_core.errors import SpecError
 from sluice_core.types import Verdict
 from sluice_ledger.label_parser import describe_renamed
@@ -445,14 +446,18 @@ def _fit_again(champion: ChampionModel, history: History, new: Any) -> ChampionM
 
 def _copy_calendar(new: Any, old: Any) -> None:
     """Give both pipelines the evaluated fit's date encoding, as only final fits choose theirs."""
-    source, target = (getattr(one, "named_steps", {}).get("features") for one in (new, old))
+    source, target = (
+        next((one for one in parts if isinstance(one, ColumnTransformer)), None)
+        for parts in (new.get_params().values(), old.get_params().values())
+    )
     if source is None or target is None:
         return
     ours, theirs = (
         [part for part in one.transformers if part[0].startswith(("days", "date "))]
         for one in (clone(source), target)
     )
-    if [part[2] for part in ours[1:]] == [part[2] for part in theirs] and theirs:
+    new_dates, old_dates = ([p[2] for p in one if p[0] != "days"] for one in (ours, theirs))
+    if old_dates and old_dates == new_dates:
         place = target.transformers.index(theirs[0])
         target.transformers[place : place + len(theirs)] = ours
 

@@ -1,6 +1,6 @@
 """Chooses the window, the calendar features and the schedule from the losses at earlier origins."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final, Literal, NamedTuple
 
 import numpy as np
@@ -8,15 +8,18 @@ from sluice_package.history import Choice, Finding, Origin
 
 from sluice_components.project.config import Project
 from sluice_components.project.features import Unseen
-from sluice_components.project.target import AUTO
+from sluice_components.project.target import AUTO, Task
 
 WINDOWS: Final = (90, 28)
-MIN_ORIGINS: Final = 3
-_HALF_LIFE: Final = 26
-"""The number of origins after which a loss counts half."""
-_MIN_GAIN, _ERRORS = 0.01, 1.0
-"""A change must reduce the loss by this share, and by this many standard errors."""
+MIN_ORIGINS: Final = 4
+_SLACK, _LIMIT = 0.25, 5.0
+"""A variant replaces the current one when its gains, in standard deviations and each less the
+slack, add up to the limit. Source: Page 1954, Continuous inspection schemes."""
+_DEVIATIONS: Final = np.array([0.02, 0.25])
+"""Limits relative to the mean loss, so that a tiny gain never adds up and a growing one does."""
+_MEDIAN_TO_DEVIATION: Final = 1.48
 WEEKLY, MONTHLY = 7, 28
+_NEGLIGIBLE_GAIN: Final = {WEEKLY: 0.02, MONTHLY: 0.05}
 
 
 class Variant(NamedTuple):
@@ -27,58 +30,62 @@ class Variant(NamedTuple):
 
     def __str__(self) -> str:
         rows = "all rows" if self.days is None else f"the newest {self.days} days"
-        return f"{rows}, {self.calendar} calendar"
+        return f"{rows} and the {self.calendar} calendar"
 
 
 def list_variants(project: Project) -> list[Variant]:
     """Return the variants that a project allows. The first is used until there is evidence."""
-    window, stated = project.refit_window, project.features.calendar
-    days = None if window is None or isinstance(window, str) else window.days
-    first = Variant(days if project.refit else None, "cyclic" if stated == "cyclic" else "full")
-    if not project.refit:
-        return [first]
-    other = (
-        first._replace(calendar="cyclic") if stated == AUTO and project.features.dates else first
-    )
-    may_forget = window == AUTO and project.features.unseen is Unseen.IGNORE
-    shorter = [other._replace(days=one) for one in WINDOWS] * may_forget
-    return list(dict.fromkeys([first, other, *shorter]))
+    window, features = project.refit_window if project.refit else None, project.features
+    calendar = features.resolve_calendar(has_classes=project.task is Task.CLASSIFICATION)
+    first = short = Variant(None if window is None or window == "auto" else window.days, calendar)
+    variants = [first]
+    if project.refit and features.calendar == AUTO and features.dates:
+        short = first._replace(calendar="cyclic")
+        variants += [first._replace(calendar="full"), short]
+    if window == AUTO and features.unseen is Unseen.IGNORE:
+        variants += [short._replace(days=one) for one in WINDOWS]
+    return list(dict.fromkeys(variants))
 
 
 def choose_variant(variants: Sequence[Variant], origins: Sequence[Origin]) -> tuple[Variant, str]:
     """Return the variant after these origins, and the reason.
 
-    The choice is replayed origin by origin, and changes only for a clear gain. It therefore
-    neither flaps nor depends on when the project was trained.
+    The choice is replayed origin by origin. It changes after one large gain or many small ones,
+    and a further change needs new evidence.
     """
     names = list(map(str, variants))
     tried = [one for one in origins if one.variant_losses.keys() >= set(names)]
     if len(tried) < MIN_ORIGINS:
-        return variants[0], f"a choice needs {MIN_ORIGINS} past periods, but there are {len(tried)}"
-    losses, current = np.array([[one.variant_losses[n] for n in names] for one in tried]), 0
+        return variants[0], f"comparing others needs {MIN_ORIGINS} past periods"
+    losses = np.array([[one.variant_losses[name] for name in names] for one in tried])
+    current, since, why = 0, 0, ""
     for count in range(MIN_ORIGINS, len(tried) + 1):
-        weights = 0.5 ** (np.arange(count)[::-1] / _HALF_LIFE)
-        weights /= weights.sum()
-        means = weights @ losses[:count]
         gains = losses[:count, [current]] - losses[:count]
-        variance = weights @ np.square(gains - weights @ gains) / (count - 1)
-        is_clear = weights @ gains > np.maximum(_ERRORS * variance**0.5, _MIN_GAIN * means[current])
-        current = int(np.where(is_clear, means, np.inf).argmin()) if is_clear.any() else current
-    other = min((one for one in range(len(names)) if one != current), key=means.__getitem__)
-    finding = "the lowest loss" if means[current] <= means[other] else "no clearly higher loss"
-    return variants[current], (
-        f"it had {finding} in {len(tried)} past periods: {means[current]:.4g}, against"
-        f" {means[other]:.4g} for {names[other]}"
-    )
+        typical = _MEDIAN_TO_DEVIATION * np.median(np.abs(gains - np.median(gains, axis=0)), axis=0)
+        limits = _DEVIATIONS * (losses[:count, current].mean() or 1.0)
+        deviation = np.maximum(typical, gains[:-1].std(axis=0, ddof=1)).clip(*limits)
+        sums = (gains[since:] / deviation - _SLACK)[::-1].cumsum(axis=0)
+        if sums.max() > _LIMIT:
+            back, best = divmod(int(sums.argmax()), len(names))
+            means = losses[count - back - 1 : count].mean(axis=0)
+            why = (
+                f"its loss from {tried[count - back - 1].start} to {tried[count - 1].end} was"
+                f" {means[best]:.4g}, against {means[current]:.4g} with {names[current]}"
+            )
+            current, since = best, count
+    usual = f"no other window or calendar was clearly better in {len(tried)} past periods"
+    return variants[current], why or usual
 
 
-def build_choice(variants: Sequence[Variant], origins: Sequence[Origin], proof: Finding) -> Choice:
-    """Return the settings of this run's final fit, and the schedule."""
+def build_choice(
+    variants: Sequence[Variant], origins: Sequence[Origin], proofs: Sequence[Finding]
+) -> Choice:
+    """Return the settings of this run's final fit, and the schedule, given each origin's proof."""
     variant, reasons = variants[0], []
     if len(variants) > 1:
         variant, why = choose_variant(variants, origins)
         reasons.append(f"The final fit uses {variant}, because {why}.")
-    days, why = next(_list_schedules(proof))
+    days, why = _choose_schedule(proofs)
     return Choice(
         window_days=variant.days,
         calendar=variant.calendar,
@@ -87,11 +94,14 @@ def build_choice(variants: Sequence[Variant], origins: Sequence[Origin], proof: 
     )
 
 
-def _list_schedules(proof: Finding) -> Iterator[tuple[int, str]]:
-    """Only a bound rules out a gain, and it moves slowly, so the schedule rarely changes."""
-    if proof.loss is None or proof.low is None or proof.margin is None:
-        yield WEEKLY, "the history cannot show yet whether fewer refits would be enough"
-    elif proof.low > -proof.margin / 2:
-        yield MONTHLY, f"refits reduced the loss by at most {max(-proof.low, 0):.1%}"
-    else:
-        yield WEEKLY, f"refits may reduce the loss by up to {-proof.low:.0%}"
+def _choose_schedule(proofs: Sequence[Finding]) -> tuple[int, str]:
+    """Refit less often once a gain is ruled out, and until a much larger one becomes possible."""
+    days, why = WEEKLY, "the history cannot show yet whether fewer refits would be enough"
+    for one in proofs:
+        if one.low is None or one.loss is None:
+            continue
+        if -one.low < _NEGLIGIBLE_GAIN[days]:
+            days, why = MONTHLY, f"refits reduced the loss by at most {max(-one.low, 0):.1%}"
+        else:
+            days, why = WEEKLY, f"refits changed the loss by {one.loss:+.1%} and may gain more"
+    return days, why

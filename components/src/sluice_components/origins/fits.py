@@ -41,7 +41,7 @@ METRIC_NAMES: Final = {
 
 
 def choose_metric(objective: Objective) -> Metric:
-    """Return the loss. Probabilities stand in for a threshold, which would cost five more fits."""
+    """Return the loss. A threshold is not validated, because it would cost five more fits."""
     if objective.quantile:
         return Metric.PINBALL_LOSS
     if objective.goal is Goal.AMOUNT:
@@ -87,7 +87,7 @@ class Simulator:
         except (ComponentError, ValueError) as error:  # a library's message may quote a value
             cause = error.code if isinstance(error, ComponentError) else "PredictionFailed"
             found = {"error": cause}
-        # Later origins need only the chosen fits that are not too old.
+        # Later origins need only the fits from the older one on.
         self._models = {
             key: model
             for key, model in self._models.items()

@@ -79,10 +79,8 @@ def validate_history(
     origins = _measure(timeline, objective, _plan(timeline, objective, edges, kept, recipe), cached)
     is_same = bool(champion and champion.recipe == recipe)
     obstacles = findings.list_obstacles(timeline, origins, champion, is_same=is_same)
-    obstacle, judged = (
-        next(chain(unsupported, obstacles), None),
-        findings.judge_refits(origins, metric),
-    )
+    obstacle = next(chain(unsupported, obstacles), None)
+    proofs = [findings.judge_refits(origins[:count], metric) for count in range(len(origins) + 1)]
     change = None
     if champion and not is_same and champion in comparable:
         same_until = timeline.find_first_change(champion, with_inputs=False)
@@ -95,10 +93,10 @@ def validate_history(
         parts=parts,
         label_delay_seconds=delay,
         metric=METRIC_NAMES[metric],
-        proof=obstacle or judged,
+        proof=obstacle or proofs[-1],
         against_champion=change,
         champion_recipe=champion.recipe if champion else "",
-        choice=build_choice(list_variants(project), origins, judged),
+        choice=build_choice(list_variants(project), origins, proofs),
         known_rows=timeline.count(timeline.start, end),
         last_day=timeline.last_day,
         newest=timeline.summarize(newest, end, has_classes=objective.goal is not Goal.AMOUNT),
@@ -173,7 +171,10 @@ def _plan(
         spans = [spans[part[-1]] for part in _divide(len(spans), MAX_NEW_ORIGINS)]
     periods = [one for one in pairwise(edges) if one[0] >= max([first, *(end for _, end in spans)])]
     wanted = max(MAX_NEW_ORIGINS - len(spans), math.ceil(len(periods) / MAX_SPAN))
-    for part in _divide(len(periods), min(wanted, MAX_NEW_ORIGINS)):
+    parts = _divide(len(periods), count := min(wanted, MAX_NEW_ORIGINS))
+    if len(parts) > 1:  # the newest period gets its own origin, whose fit knows a recent shift
+        parts = [*_divide(len(periods) - 1, count - 1), [len(periods) - 1]]
+    for part in parts:
         spans.append((periods[part[-MAX_SPAN:][0]][0], periods[part[-1]][1]))
     return spans[-MAX_ORIGINS:] if len(spans) >= MIN_ORIGINS else []
 

@@ -96,7 +96,7 @@ class Features(Section):
     calendar: Literal["full", "cyclic", "auto"] = Field(
         default="full", exclude_if=lambda value: value == "full"
     )
-    """`cyclic` encodes `dates` only as the day of the week and the hour.
+    """`cyclic` encodes `dates` only as weekday, hour and, from 18 months of rows on, month.
 
     With `auto`, the final fit of `refit` uses the encoding that did better in past periods.
     """
@@ -166,6 +166,16 @@ class Features(Section):
     def names(self) -> tuple[str, ...]:
         """All feature names in the model's input order, numeric features first."""
         return tuple(name for names in self.by_use.values() for name in names)
+
+    def resolve_calendar(self, *, has_classes: bool) -> Literal["full", "cyclic"]:
+        """Return the encoding of dates that applies until past periods favour the other one.
+
+        With a day count, trees extend their last few days into the future. That tracks the level of
+        a number, but it mostly misleads a classifier. A second date may stand for an age.
+        """
+        if self.calendar != "auto":
+            return self.calendar
+        return "cyclic" if has_classes and len(self.names) > len(self.dates) == 1 else "full"
 
     def without(self, dropped: Container[str]) -> Self:
         """Return a copy without the dropped features and with selection off. It may be empty."""

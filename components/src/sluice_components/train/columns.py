@@ -5,6 +5,7 @@ package must load without Sluice installed.
 """
 
 from dataclasses import dataclass
+from itertools import compress
 from operator import attrgetter, methodcaller
 from typing import Any, Final
 
@@ -35,6 +36,7 @@ _FIRST_DAY: Final = pd.Timestamp("2000-01-01")
 """The epoch from which days are counted."""
 _CALENDAR: Final = ("dt.year", "dt.month", "dt.day_of_week")
 _HOUR: Final = "dt.hour"
+_SEASONS: Final = pd.Timedelta(days=548)
 _TOPICS: Final = 50
 """Number of SVD components per text column, for estimators that need dense input."""
 _LOOKED_AT: Final = 10_000
@@ -64,6 +66,8 @@ class ColumnPlan:
     """High-cardinality categorical columns, which use target encoding."""
     timed: frozenset[str]
     """Dates with a time of day."""
+    seasonal: frozenset[str] = frozenset()
+    """Dates in which the months repeat."""
     words: tuple[Vocabulary, ...]
     """One vocabulary per text column, or two if its script has no spaces."""
     width: int
@@ -91,6 +95,9 @@ def plan_columns(inputs: pd.DataFrame, features: Features) -> ColumnPlan:
         encoded=encoded,
         many=many,
         timed=frozenset(name for name in features.dates if _has_time_of_day(inputs[name])),
+        seasonal=frozenset(
+            n for n in features.dates if inputs[n].max() > inputs[n].min() + _SEASONS
+        ),
         words=words,
         width=int(sum(sizes[name] for name in encoded)) + sum(one.size for one in words),
     )
@@ -149,13 +156,12 @@ def build_day_steps() -> Steps:
     ]
 
 
-def build_calendar_steps(
-    *, is_timed: bool, is_cyclic: bool = False, has_year: bool = True
-) -> Steps:
+def build_calendar_steps(*, is_timed: bool, has_year: bool = True, has_month: bool = True) -> Steps:
     """Return steps that extract year, month, weekday and optionally hour from one date column."""
-    parts: tuple[str, ...] = (*_CALENDAR, _HOUR) if is_timed else _CALENDAR
+    wanted = (has_year, has_month, True, is_timed)
+    parts = list(compress((*_CALENDAR, _HOUR), wanted))
     # With a single name, `attrgetter` would return a column instead of a tuple of them.
-    parts = (_CALENDAR[-1], parts[-1]) if is_cyclic else parts[0 if has_year else 1 :]
+    parts *= 2 if len(parts) == 1 else 1
     return [
         ("parts", FunctionTransformer(attrgetter(*parts))),
         ("columns", FunctionTransformer(np.column_stack)),

@@ -145,12 +145,13 @@ def _build_other_columns(
 
     means = build_mean_encoder(is_regression=is_regressor(estimator), seed=seed)
     yield "means", finish([("means", means)]), list(plan.many)
-    is_cyclic = plan.features.calendar == "cyclic"
+    is_cyclic = plan.features.resolve_calendar(has_classes=is_classifier(estimator)) == "cyclic"
     has_trend = not (is_cyclic or plan.features.lags)  # lags already follow the trend
     yield "days", finish(build_day_steps()), list(plan.features.dates) if has_trend else []
     for place, name in enumerate(plan.features.dates):
+        has_month = not is_cyclic or name in plan.seasonal
         steps = build_calendar_steps(
-            is_timed=name in plan.timed, is_cyclic=is_cyclic, has_year=has_trend
+            is_timed=name in plan.timed, has_year=has_trend, has_month=has_month
         )
         yield f"date {place}", finish(steps), name
     for place, words in enumerate(plan.words):

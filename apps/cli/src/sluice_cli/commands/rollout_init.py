@@ -45,7 +45,8 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
     retrain: Annotated[
         bool,
         typer.Option(
-            "--retrain", help="retrain automatically; may add `reserve` or `label_delay` to the project"
+            "--retrain",
+            help="retrain automatically; may add `reserve` or `label_delay` to the project",
         ),
     ] = False,
     project: Annotated[

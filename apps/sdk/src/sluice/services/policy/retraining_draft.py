@@ -28,8 +28,10 @@ _SETTINGS: Final = """\
   # Drift or decay starts a training run, whose version gets the alias and is rolled out.
   retraining:
     {runner}
-    # schedule: "0 4 1 * *"  # also train at this time, in UTC
+    {schedule}
 """
+_CRON: Final = '# schedule: "0 4 1 * *"  # also train at this time, in UTC'
+_AUTO: Final = "schedule: auto  # weekly, or every 4 weeks if past refits gained nothing"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,12 +48,11 @@ class RetrainedProject:
 
     def format_settings(self, deployment_file: Path, namespace: str) -> str:
         """Return the commented `spec.retraining`."""
-        if namespace:
-            return _SETTINGS.format(
-                runner=f"cronJob: {name_cron_job(self.project.registered_name)}"
-            )
         path = os.path.relpath(self.file.resolve(), deployment_file.parent.resolve())
-        return _SETTINGS.format(runner=f"project: {dumps(path, ensure_ascii=False)}")
+        runner = f"project: {dumps(path, ensure_ascii=False)}"
+        if namespace:
+            runner = f"cronJob: {name_cron_job(self.project.registered_name)}"
+        return _SETTINGS.format(runner=runner, schedule=_AUTO if self.project.time else _CRON)
 
     def add_reserve(self, rows: int) -> bool:
         """Add `reserve` to a project that refits on all its rows. Return whether it was added.
@@ -124,7 +125,9 @@ def _add_line(file: Path, line: str) -> bool:
     file = file.resolve()
     text = file.read_bytes().decode()
     end = "\r\n" if "\r\n" in text else "\n"
-    edited, count = re.subn(rf"(?m)^#{line.partition(' ')[0]} [^\r\n]*", lambda _: line, text, count=1)
+    edited, count = re.subn(
+        rf"(?m)^#{line.partition(' ')[0]} [^\r\n]*", lambda _: line, text, count=1
+    )
     content = (edited if count else f"{text.rstrip()}{end}{line}{end}").encode()
     try:
         with NamedTemporaryFile(dir=file.parent, suffix=file.suffix) as trial:
