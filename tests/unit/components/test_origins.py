@@ -149,6 +149,16 @@ def test_a_short_history_costs_no_fit(validate, fitted):
     assert (found.proof.verdict, found.proof.cause, fitted) == (None, Cause.SHORT_HISTORY, [])
 
 
+@pytest.mark.parametrize(
+    ("rows", "time", "verdict"),
+    [(1, "1900-01-01", "Safe"), (1, "9999-12-31", "Safe"), (9, None, "Safe"), (4800, None, None)],
+)
+def test_stray_and_missing_times_do_not_fail_the_training(validate, rows, time, verdict):
+    table = draw().astype({"time": "datetime64[us]"})
+    table.loc[: rows - 1, "time"] = pd.Timestamp(time)
+    assert validate(table, split={"method": "random", "holdout": 0.2}).proof.verdict == verdict
+
+
 @pytest.mark.parametrize(("day", "verdict"), [(60, "Safe"), (170, None)])
 def test_only_a_recent_gap_prevents_a_proof(validate, day, verdict):
     found = validate(draw().drop(index=range(24 * day, 24 * (day + 21))))

@@ -84,8 +84,8 @@ class Simulator:
                 said = {one: self._predict(start, one, rows) for one in variants}
                 found = self._describe(said, variant, start, rows)
                 found |= self._compare(older[0], said[variant], rows) if older else {}
-        except (ComponentError, ValueError) as error:  # a library's message may quote a value
-            cause = error.code if isinstance(error, ComponentError) else "PredictionFailed"
+        except Exception as error:  # noqa: BLE001 - any library's error, which may quote a value
+            cause = error.code if isinstance(error, ComponentError) else type(error).__name__
             found = {"error": cause}
         # Later origins need only the fits from the older one on.
         self._models = {

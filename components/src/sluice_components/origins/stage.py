@@ -1,5 +1,6 @@
 """Validates a recipe at rolling origins, reusing those of earlier runs whose rows are unchanged."""
 
+import logging
 import math
 from collections.abc import Sequence
 from datetime import date
@@ -7,13 +8,11 @@ from itertools import chain, pairwise
 from typing import Any, Final
 
 import numpy as np
-from sluice_package.errors import PackageError
 from sluice_package.history import History, Origin, read_history
 from sluice_package.objective import Goal, Objective
 from sluice_package.package import ModelPackage
 
 from sluice_components.environment import digest_json
-from sluice_components.errors import RegistryUnavailableError
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
 from sluice_components.origins import findings
 from sluice_components.origins.choice import build_choice, list_variants
@@ -24,7 +23,7 @@ from sluice_components.parameter import unpack
 from sluice_components.project.config import Project
 from sluice_components.project.estimator import Estimator
 from sluice_components.registry import CHAMPION, connect, folder_of, version_by_alias
-from sluice_components.retry import retry
+from sluice_components.registry_address import sqlite_file
 from sluice_components.split_plan import SplitPlan, parse_plan
 
 Plain = dict[str, Any]
@@ -37,6 +36,8 @@ TRIED_ORIGINS: Final = 4
 MAX_SPAN: Final = 4
 """The most periods that one origin predicts."""
 MIN_KNOWN_DAYS, MIN_KNOWN_ROWS, MIN_CLASS_ROWS = 14, 300, 10
+
+log = logging.getLogger(__name__)
 
 
 def validate_history(
@@ -67,6 +68,9 @@ def validate_history(
         choose_metric(objective),
     )
     recipe, delay = digest_json(parts), project.known_after.total_seconds()
+    if timeline.rows.empty:
+        proof = findings.judge_refits((), metric)
+        return History(recipe=recipe, parts=parts, label_delay_seconds=delay, proof=proof)
     comparable = [
         one
         for one in (latest, champion)
@@ -110,9 +114,8 @@ def validate_plain(
 ) -> History:
     """Run `validate_history` with plain pipeline arguments and the registered histories."""
     wanted = Project.model_validate(unpack(project))
-    client = retry(lambda: connect(tracking_uri), RegistryUnavailableError)
     champion, latest = (
-        _read_registered(client, wanted.registered_name, alias)
+        _read_registered(tracking_uri, wanted.registered_name, alias)
         for alias in (CHAMPION, wanted.registration.alias)
     )
     plan = parse_plan(split)
@@ -121,12 +124,18 @@ def validate_plain(
     )
 
 
-def _read_registered(client: Any, name: str, alias: str) -> History | None:
-    if (version := version_by_alias(client, name, alias)) is None:
+def _read_registered(uri: str, name: str, alias: str) -> History | None:
+    """Return the history of an alias. Without it, the origins are only measured again."""
+    if (file := sqlite_file(uri)) and not file.exists():
         return None
     try:
-        return read_history(ModelPackage.open(folder_of(version), version.digest or None))
-    except PackageError:  # the comparison with the champion reports a damaged package
+        version = version_by_alias(connect(uri), name, alias)
+        package = version and ModelPackage.open(folder_of(version), version.digest or None)
+        return read_history(package) if package else None
+    except Exception as error:  # noqa: BLE001 - each store has its own exception types
+        log.warning(
+            "cannot read the history of models:/%s@%s: %s", name, alias, type(error).__name__
+        )
         return None
 
 
@@ -196,7 +205,8 @@ def _measure(
     timeline: Timeline, objective: Objective, spans: Sequence[Span], cached: dict[Span, Origin]
 ) -> list[Origin]:
     simulator = Simulator(timeline, objective, list_variants(timeline.project))
-    new = [one for one in spans if one not in cached or cached[one].error]
+    retried = [span for span, one in cached.items() if one.error][:MAX_NEW_ORIGINS]
+    new = [one for one in spans if one not in cached or one in retried]
     origins: list[Origin] = []
     for span in spans:
         tries_all = span in new[-TRIED_ORIGINS:]

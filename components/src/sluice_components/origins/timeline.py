@@ -24,11 +24,13 @@ PERIOD_DAYS, PERIOD_ROWS = 7, 50
 """The least that a period has."""
 MAX_PERIODS: Final = 104
 DAY: Final = timedelta(days=1)
+_YEARS: Final = (2, 9998)
+"""Others stand for an unknown time."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Timeline:
-    """At least one labelled row with a time."""
+    """The labelled rows that have a time."""
 
     project: Project
     rows: pd.DataFrame
@@ -46,7 +48,8 @@ class Timeline:
         samples, sums = list[pd.DataFrame](), []
         for frame in dataset.iter_frames(wanted):
             rows = derive_target(drop_reserved(select_window(frame, plan), plan), plan.target)
-            rows = rows[rows[time].notna()][[*inputs, target.name]]
+            is_dated = rows[time].dt.year.between(*_YEARS).fillna(value=False)
+            rows = rows[is_dated][[*inputs, target.name]]
             hashes = {
                 "digest": _hash(rows, rows.columns),
                 "labels": _hash(rows, [time, target.name]),
@@ -119,9 +122,10 @@ class Timeline:
         """Return the edges of the periods: the kept ones, and new ones up to the end."""
         edges = sorted({self.start, *(one for one in kept if one > self.start)})
         known, rows = len(edges), 0
-        least = max(PERIOD_DAYS, math.ceil((self.end - edges[-1]).days / MAX_PERIODS))
         counts = self.times.dt.normalize().value_counts().sort_index()
-        for day, count in counts[pd.Timestamp(edges[-1]) : pd.Timestamp(self.end - DAY)].items():
+        counts = counts[pd.Timestamp(edges[-1]) : pd.Timestamp(self.end - DAY)]
+        least = max(PERIOD_DAYS, math.ceil(len(counts) / MAX_PERIODS))
+        for day, count in counts.items():
             rows, end = rows + count, pd.Timestamp(str(day)).date() + DAY
             if rows >= PERIOD_ROWS and (end - edges[-1]).days >= least:
                 edges.append(end)
@@ -144,7 +148,11 @@ class Timeline:
             days=(end - start).days,
             duplicates=round_figure(rows.duplicated().sum() / max(len(rows), 1)),
             inputs={n: summarize_column(inputs[n], is_hidden=n in hidden) for n in inputs.columns},
-            labels=summarize_column(rows[project.target.name], has_classes=has_classes),
+            labels=summarize_column(
+                rows[project.target.name],
+                has_classes=has_classes,
+                is_hidden=project.target.column in hidden,
+            ),
         )
 
 
