@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-a4a2e6d72a39
+  name: train-flights-late-8e1ac5d15541
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-a4a2e6d72a39
+  displayName: train-flights-late-8e1ac5d15541
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -192,7 +192,7 @@ spec:
               retryPolicy:
                 backoffDuration: 30s
                 backoffFactor: 2.0
-                backoffMaxDuration: 9030s
+                backoffMaxDuration: 45030s
                 maxRetryCount: 1
               taskInfo:
                 name: evaluate
@@ -1434,7 +1434,7 @@ spec:
         deploymentSpec:
           executors:
             exec-evaluate:
-              activeDeadlineSeconds: '3600'
+              activeDeadlineSeconds: '21600'
               configMapAsEnv:
               - configMapName: sluice-pipeline
                 configMapNameParameter:

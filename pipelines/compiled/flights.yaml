@@ -189,7 +189,7 @@ components:
           retryPolicy:
             backoffDuration: 30s
             backoffFactor: 2.0
-            backoffMaxDuration: 9030s
+            backoffMaxDuration: 45030s
             maxRetryCount: 1
           taskInfo:
             name: evaluate
@@ -1453,7 +1453,7 @@ platforms:
     deploymentSpec:
       executors:
         exec-evaluate:
-          activeDeadlineSeconds: '3600'
+          activeDeadlineSeconds: '21600'
           configMapAsEnv:
           - configMapName: sluice-pipeline
             configMapNameParameter:
