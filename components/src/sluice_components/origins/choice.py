@@ -5,6 +5,7 @@ from typing import Final, Literal, NamedTuple
 
 import numpy as np
 from sluice_package.history import Choice, Finding, Origin
+from typing_extensions import override
 
 from sluice_components.project.config import Project
 from sluice_components.project.features import Unseen
@@ -28,6 +29,7 @@ class Variant(NamedTuple):
     days: int | None
     calendar: Literal["full", "cyclic"]
 
+    @override
     def __str__(self) -> str:
         rows = "all rows" if self.days is None else f"the newest {self.days} days"
         return f"{rows} and the {self.calendar} calendar"

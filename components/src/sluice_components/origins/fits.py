@@ -133,7 +133,7 @@ class Simulator:
         empty = [name for name in project.features.names if known[name].isna().all()]
         features = project.features.without(empty).model_copy(update={"calendar": variant.calendar})
         if (key := (origin, len(known), variant.calendar)) not in self._models:
-            settings = {"estimator": project.estimator, "seed": project.seed}
+            settings: dict[str, Any] = {"estimator": project.estimator, "seed": project.seed}
             self._models[key] = train(known, features=features, target=self._target, **settings)
         model, inputs = self._models[key].model, select_inputs(rows, features.names)
         truth = rows[self._target].to_numpy()
@@ -154,9 +154,8 @@ class Simulator:
 
     def _score_errors(self, errors: NDArray[np.float64]) -> float:
         losses = compute_error_losses(errors, self._objective.quantile)
-        return round_figure(
-            np.mean(losses ** (2 if self._metric is Metric.MEAN_SQUARED_ERROR else 1))
-        )
+        power = 2 if self._metric is Metric.MEAN_SQUARED_ERROR else 1
+        return round_figure(float(np.mean(losses**power)))
 
     def _score_naive(
         self, origin: date, rows: pd.DataFrame, said: AnyPredictions
@@ -173,7 +172,7 @@ class Simulator:
         if not self._has_classes:
             is_mean = self._metric is Metric.MEAN_SQUARED_ERROR
             constant = known.mean() if is_mean else known.quantile(self._objective.quantile or 0.5)
-            return self._score_errors((truth - constant).to_numpy())
+            return self._score_errors((truth - float(constant)).to_numpy())
         shares = known.value_counts(normalize=True)
         if self._metric is Metric.ACCURACY:
             return round_figure((truth != shares.idxmax()).mean())

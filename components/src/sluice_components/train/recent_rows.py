@@ -29,4 +29,5 @@ def select_recent(
     ]
     if classes:
         starts += [one.nlargest(MIN_CLASS_ROWS).min() for _, one in times.groupby(rows[classes])]
-    return rows[~(times < pd.Series(starts).min())]
+    recent: pd.DataFrame = rows[~(times < pd.Series(starts).min())]
+    return recent
