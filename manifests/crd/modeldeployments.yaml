@@ -4880,7 +4880,8 @@ spec:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`,
                         `CumulativeLoss`, `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`,
                         `StableAtChance`, `UnrelatedLabels`, `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`,
-                        `CommonClass`, `RepeatedRows`, `SharedFailures`, `Withdrawn` or `Suspected`.'
+                        `CommonClass`, `RepeatedRows`, `Unweighted`, `SharedFailures`, `Withdrawn` or
+                        `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:

@@ -7,14 +7,13 @@ A cell of `MATRIX` is one of:
 - `waits`: the rows prove nothing yet, so a doubtful candidate does not pass.
 - A key of `CAUSES`: the candidate does not pass, and the output names this cause.
 - A key of `IMPOSSIBLE`: the trouble cannot occur on this path.
-- A key of `KNOWN_FAULTS`: the result is wrong. The test fails once it is right.
 """
 
 import re
 
 import pytest
 from support.house import ROOT
-from support.matrix.cells import CAUSES, IMPOSSIBLE, KNOWN_FAULTS, MATRIX
+from support.matrix.cells import CAUSES, IMPOSSIBLE, MATRIX
 from support.matrix.paths import HARM, PATHS, REFUSED, SAFE, Run
 from support.matrix.tasks import build_packages
 from support.matrix.troubles import TROUBLES
@@ -53,10 +52,8 @@ NO_PATH = re.compile(
 
 def list_cases():
     for (trouble, path), cell in CELLS.items():
-        fault = KNOWN_FAULTS.get(cell)
-        marks = [pytest.mark.xfail(reason=fault, raises=AssertionError, strict=True)] * bool(fault)
         if cell not in IMPOSSIBLE:
-            yield pytest.param(trouble, path, marks=marks, id=f"{trouble}-{path}")
+            yield pytest.param(trouble, path, id=f"{trouble}-{path}")
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +87,7 @@ def test_every_trouble_has_a_cell_on_every_path():
 
 
 def test_every_cell_is_defined_and_agrees_with_the_truth():
-    marks = {*CAUSES, *IMPOSSIBLE, *KNOWN_FAULTS}
+    marks = {*CAUSES, *IMPOSSIBLE}
     for (name, path), cell in CELLS.items():
         right = {"safe"} if TROUBLES[name].is_good else {"harm", "waits"}
         assert cell in right | marks, (name, path)

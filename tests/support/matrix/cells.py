@@ -25,9 +25,9 @@ placeholder          marker    harm      harm      harm      waits    marker    
 nan_labels           safe      safe      safe      safe      safe     safe      safe      safe      safe
 infinite_labels      number    harm      harm      harm      number   harm      harm      harm      number
 rare_amounts         harm      harm      harm      waits     waits    waits     waits     waits     waits
-heavy_tails          outlier   outlier   outlier   outlier   waits    waits     outlier   outlier   !tails
-float32_scores       safe      !float32  !float32  !float32  !float32 safe      !float32  !float32  !float32
-repeated_rows        copies    copies    copies    copies    waits    copies    copies    copies    !copies
+heavy_tails          outlier   outlier   outlier   outlier   waits    waits     outlier   outlier   outlier
+float32_scores       safe      safe      safe      safe      safe     safe      safe      safe      safe
+repeated_rows        copies    copies    copies    copies    waits    copies    copies    copies    copies
 few_labels           waits     waits     waits     waits     coverage waits     waits     waits     waits
 unlabelled_days      gap       gap       gap       gap       waits    gap       gap       gap       drift
 few_days             days      days      days      days      waits    days      days      days      -future
@@ -35,8 +35,8 @@ time_zones           days      days      days      -zone     -zone    -zone     
 selective_labels     biased    waits     biased    biased    coverage biased    biased    biased    biased
 only_positives       one-class one-class one-class one-class coverage one-class one-class one-class one-class
 candidate_fails      failed    failed    failed    harm      harm     harm      failed    harm      -output
-heavy_rows_lost      harm      harm      harm      waits     !weight  -weight   waits     waits     !weight
-missing_weights      weight    weight    weight    weight    !weight  -weight   weight    weight    !weight
+heavy_rows_lost      harm      harm      harm      waits     ignored  -weight   waits     waits     ignored
+missing_weights      weight    weight    weight    weight    ignored  -weight   weight    weight    ignored
 rare_class_lost      waits     waits     waits     waits     waits    waits     waits     waits     harm
 common_positive      common    common    common    common    waits    common    common    common    waits
 """  # noqa: E501 - a table
@@ -58,6 +58,7 @@ CAUSES = {
     "coverage": "too few labels",
     "failed": "no prediction for|rejects .*rows|predictions are NaN",
     "weight": "the weight 'w' is missing|no valid weight",
+    "ignored": "cannot be judged by the objective's weight|Decay by the weight 'w' cannot be",
     "common": "the more common (class|one)",
     "drift": "prediction has drifted",
 }
@@ -67,10 +68,4 @@ IMPOSSIBLE = {
     "-future": "The monitor reports on the days that it has seen, and claims nothing about others",
     "-output": "A failed request has no prediction to monitor. Error gates and alerts count it",
     "-weight": "A deployment in log-only mode cannot declare a weight",
-}
-KNOWN_FAULTS = {
-    "!copies": "The monitor counts copies of a row as labels",
-    "!float32": "A package compares a float32 score with its threshold as a float64",
-    "!tails": "The monitor limits large errors, and calls the rest of the loss noise",
-    "!weight": "Relative gates and the monitor ignore the weight of the objective",
 }

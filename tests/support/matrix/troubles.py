@@ -204,7 +204,8 @@ def heavy_tails(rows):
 
 @_good(tasks.FOREST)
 def float32_scores(rows):
-    return rows
+    """Stable has more errors, because a canary needs more rows to prove an equal model Safe."""
+    return rows.assign(old=rows.old.mask(_pick(rows, 0.1), 1 - rows.old))
 
 
 # Which rows there are, and which of them have a label

@@ -26,7 +26,7 @@ MIN_OVERRULING_LABELS: Final = 300
 """With fewer labels, the absence of an alarm says little about a predecessor's decay."""
 EARLIER_CAUSE: Final = "earlier revision"
 _FEW_LABELS: Final = frozenset({"NoLabels", "TooFewLabels"})
-_UNDECIDED: Final = frozenset({"Inconclusive", "BaselineOutdated", "NoBaseline"})
+_UNDECIDED: Final = frozenset({"Inconclusive", "BaselineOutdated", "NoBaseline", "LargeErrors"})
 """Reasons that remain although the labels are evaluated."""
 
 
@@ -71,13 +71,13 @@ def _list_decayed(
 
 
 def _overrules(decay: Finding, labels: int, decayed: EarlierRevision) -> bool:
-    if decay.alarm is False:
+    if decay.is_over:
         return labels >= min(MIN_OVERRULING_LABELS, decayed.labels)
     return decay.reason in _UNDECIDED and 2 * labels >= decayed.labels
 
 
 def _is_evaluated(decay: Finding) -> bool:
-    return decay.alarm is not None or decay.is_suspected or decay.reason in _UNDECIDED
+    return decay.alarm or decay.is_over or decay.is_suspected or decay.reason in _UNDECIDED
 
 
 def _report_decay(decayed: Sequence[EarlierRevision], own: Finding, state: MonitorState) -> Finding:
@@ -96,7 +96,7 @@ def _report_decay(decayed: Sequence[EarlierRevision], own: Finding, state: Monit
             f" too: its own labels do not rule that out yet. {_quote(newest)}",
             causes={EARLIER_CAUSE: max(newest.decay.causes.values(), default=1)},
         )
-    if own.alarm is False or own.is_suspected:
+    if own.is_over or own.is_suspected:
         return own
     message = (
         f"{state.model} was promoted after decay was found, and labels do not show yet whether it"

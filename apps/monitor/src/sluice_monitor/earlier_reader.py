@@ -157,7 +157,7 @@ def _note_results(
     one.decay = next(each for each in found.findings if each.signal is Signal.DECAY)
     if state.has_major_decay:
         one.found_under = one.found_under or stable
-    elif one.decay.alarm is False:
+    elif one.decay.is_over:
         one.found_under = ""
     one.labels, one.labelled_until = labels.count, labels.labelled_until
     one.wait, one.settles_at = labels.delays.compute_wait(), performance.settles_at

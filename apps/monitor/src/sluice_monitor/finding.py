@@ -21,7 +21,7 @@ class Finding:
     is_minor: bool = False
     """Whether the alarm has little effect on the model's predictions."""
     is_overruled: bool = False
-    """Whether an alarm about earlier revisions is over, although the signal is still unknown."""
+    """Whether any earlier alarm is over, although the signal is still unknown."""
 
     @property
     def is_over(self) -> bool:

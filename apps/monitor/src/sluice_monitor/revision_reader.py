@@ -9,9 +9,10 @@ from typing import Final
 
 from pydantic import ValidationError
 from sluice_core.api.modelmonitor import DriftPoint, Signal
+from sluice_ledger.fit import MAX_LABELS
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryPage
-from sluice_ledger.queries import ArmOutcomesQuery
+from sluice_ledger.queries import ArmOutcomesQuery, FitQuery
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary
 from sluice_package.variation import HOUR
@@ -21,6 +22,7 @@ from sluice_monitor.deployment import Deployment, list_ledger_revisions
 from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
 from sluice_monitor.performance.check import evaluate_labels, update_performance
+from sluice_monitor.performance.copies import RECOUNT_SHARE, count_repeats
 from sluice_monitor.performance.segments import key_by_column
 from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.state import MonitorState, extend_history
@@ -45,6 +47,7 @@ class RevisionReader:
         self._model: tuple[Reference, DriftChecker] | None = None
         self.terms = choose_terms(state.server)
         self._compared_at = 0.0
+        self._uncounted, self._counted_until = 0, dict[str, int]()
         self.is_behind = False
         """Whether the last check left data unread."""
 
@@ -186,6 +189,7 @@ class RevisionReader:
                 self._name, revision, state.label_cursors.get(revision, 0)
             )
             if answers := key_by_column(page.answers, reference, state.revision):
+                self._count_copies(revision, len(answers))
                 state.performance = update_performance(
                     state.performance, reference, spec, Summary(), answers
                 )
@@ -197,6 +201,21 @@ class RevisionReader:
             if not page.has_more:
                 return False
         return True
+
+    def _count_copies(self, revision: str, new: int) -> None:
+        """Measure the repeats before new labels are evaluated, if enough labels are new."""
+        performance = self.state.performance
+        self._uncounted += new
+        if self._uncounted < RECOUNT_SHARE * min(performance.labels.count, MAX_LABELS):
+            return
+        cursor = self._counted_until.get(revision, 0)
+        found = self._ledger.query(
+            FitQuery(deployment=self._name, revision=revision, cursor=cursor)
+        )
+        self._uncounted, self._counted_until[revision] = 0, found.cursor
+        if found.labels:
+            labels = performance.labels.model_copy(update={"repeats": count_repeats(found)})
+            self.state.performance = performance.model_copy(update={"labels": labels})
 
     def _read_corrections(self, found: Assessment, now: float) -> bool:
         """Return whether corrections have invalidated the labels that were read."""

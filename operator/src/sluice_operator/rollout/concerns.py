@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from sluice_core.api.gate import OnHarm
+from sluice_core.api.metric import WEIGHTED_METRICS
 from sluice_core.api.v1alpha1 import Gate, GateRole, Metric, OnInconclusive, Spec
 from sluice_core.message import Message
 from sluice_core.rules_version import PROOF_RULES
@@ -17,12 +18,13 @@ from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.review_update import ENOUGH_ROWS
 from sluice_judge.verdict import summarize
 
-from sluice_operator.rollout.doubts import confirm_reading
+from sluice_operator.rollout.doubts import confirm_reading, needs_checks
 from sluice_operator.rollout.gates import (
     find_awaited_gates,
     find_blocking,
     find_enforced_gates,
     find_objectives,
+    get_verdict,
     with_baseline,
 )
 from sluice_operator.rollout.status import GateState, Status
@@ -96,6 +98,25 @@ def needs_proof(spec: Spec, gate: Gate) -> bool:
     """Return whether a promotion rests on the gate's Safe verdict, so that losing it matters."""
     awaited = (name for step in spec.strategy.plan if step.analysis for name in step.analysis.gates)
     return gate.role is GateRole.OBJECTIVE or gate.name in awaited
+
+
+def doubt_unweighted(
+    spec: Spec, status: Status, gate: Gate, state: GateState, rules: int
+) -> Concern | None:
+    """Withhold a Safe verdict on split traffic that would replace the proof by weight."""
+    weight = status.objective and status.objective.weight
+    if not (weight and rules >= PROOF_RULES and needs_checks(status, gate)):
+        return None
+    if can_tally(gate) or state.evidence.verdict is not Verdict.SAFE or not needs_proof(spec, gate):
+        return None
+    is_settled = status.has_accepted(gate.name, Concern.UNWEIGHTED) or any(
+        one.role is GateRole.OBSERVE
+        or get_verdict(status, one.name) is Verdict.SAFE
+        or status.has_accepted(one.name)
+        for one in spec.gates
+        if one.metric in WEIGHTED_METRICS
+    )
+    return None if is_settled else Concern.UNWEIGHTED
 
 
 def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:

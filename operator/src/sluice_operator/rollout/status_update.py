@@ -16,7 +16,7 @@ from sluice_judge.update import problem_of, update
 from sluice_operator.rollout.anchor_gates import is_anchored
 from sluice_operator.rollout.backtest import update_backtest
 from sluice_operator.rollout.backtest_findings import summarize_backtest
-from sluice_operator.rollout.concerns import accept_limits, drop_recent_losses
+from sluice_operator.rollout.concerns import accept_limits, doubt_unweighted, drop_recent_losses
 from sluice_operator.rollout.doubts import find_doubt, note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
@@ -131,7 +131,9 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
             evidence = accept_limits(status, gate.name, state.evidence, seen.rules)
             state = replace(state, evidence=evidence)
         state = _count_window(state, window, seen, earlier, counts_days=counts_days)
-        state = replace(state, doubt=find_doubt(status, state, window))
+        doubt = find_doubt(status, state, window)
+        doubt = doubt or doubt_unweighted(spec, status, gate, state, seen.rules)
+        state = replace(state, doubt=doubt)
     return replace(status, gates={**status.gates, gate.name: state})
 
 

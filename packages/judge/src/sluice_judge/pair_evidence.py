@@ -47,6 +47,8 @@ class Concern(StrEnum):
     """These five withhold Safe. See `validity.flaws`."""
     REPEATED_ROWS = "RepeatedRows"
     """A gate on split traffic is Safe only if copies of a row count as new evidence."""
+    UNWEIGHTED = "Unweighted"
+    """A gate on split traffic is Safe, but nothing has judged the objective's weight."""
     SHARED_FAILURES = "SharedFailures"
     """Both servers exceed a limit on errors alike, so Harm is withheld."""
     WITHDRAWN = "Withdrawn"
@@ -100,6 +102,10 @@ FINDINGS = {
     ),
     Concern.REPEATED_ROWS: (
         "gives no verdict, because most labelled rows are copies of others; send more distinct rows"
+    ),
+    Concern.UNWEIGHTED: (
+        "gives no verdict, because split traffic cannot be judged by the objective's weight; add a"
+        " shadow that waits for a Paired gate, or accept the unweighted result"
     ),
     Concern.SHARED_FAILURES: "found that stable fails as often as the candidate, above the limit",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",

@@ -16,6 +16,7 @@ from jmespath.visitor import TreeInterpreter
 from sluice_base.labels import ClassMatcher, are_codes, is_number, spell_classes
 
 from sluice_package.errors import PackageError
+from sluice_package.portable.output_rule import reaches_threshold
 from sluice_package.portable.problems import format_names, format_value
 from sluice_package.predictor import Predictions
 from sluice_package.score_names import ScoreNames, UnclearNamesError
@@ -265,7 +266,8 @@ class PredictionReader:
         if self.positive is None:
             return self.classes[shares.index(max(shares))]
         place = self._places[self.positive]
-        return self.classes[place if shares[place] >= self._threshold else 1 - place]
+        is_positive = reaches_threshold(shares[place], self._threshold)
+        return self.classes[place if is_positive else 1 - place]
 
 
 def _is_pair(value: Any) -> bool:

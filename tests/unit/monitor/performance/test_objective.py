@@ -193,7 +193,9 @@ def test_an_outlier_neither_causes_nor_hides_a_wrong_total(rng, column, factor, 
     watch = Watch(build_reference(draw_claims(rng, 10_000), objective=AMOUNT))
     live = draw_claims(rng, 10_000, factor)
     getattr(live, column)[-1] = 1e30
-    assert (judge(watch, live)[0], set(read_decay(watch).causes)) == (bool(causes), causes)
+    alarm, decay = judge(watch, live)[0], read_decay(watch)
+    assert (alarm, decay.reason) == ((True, "Decayed") if causes else (None, "LargeErrors"))
+    assert set(decay.causes) == causes
 
 
 def test_a_total_that_is_closer_to_the_truth_than_on_the_holdout_is_no_alarm(rng):

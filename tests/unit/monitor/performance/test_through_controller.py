@@ -8,6 +8,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.server.metrics import MonitorCollector
 from sluice_operator.local_mode.home import Home
 from sluice_package.holdout import HoldoutPerformance
+from sluice_package.objective import Objective
 from sluice_package.segments import SegmentPerformance
 from support.ledger.rows import answered, happened, truth
 from support.monitor.monitored_model import MonitoredModel
@@ -153,3 +154,24 @@ def test_small_losses_over_revisions_open_an_incident_that_names_the_anchor(mode
     (incident,) = model.incidents
     assert [one.name for one in incident.status.causes] == ["accuracy since v2"]
     assert all(figure in incident.status.summary for figure in ("58.33%", "70.00%"))
+
+
+@pytest.mark.slow
+def test_an_incident_of_a_weighted_objective_closes_without_a_claim_of_no_decay(model):
+    holdout = HoldoutPerformance.from_accuracy(0.9, 5000, None)
+    known = {"performance": holdout, "objective": Objective(goal="classify", weight="amount")}
+    model.put_reference(model.reference.model_copy(update=known))
+    serve(model, 3, wrong=150)
+    assert model.condition("Decay").status == "True"
+    serve(model, 8)
+    assert (model.condition("Decay").reason, model.endings) == ("WeightsNotJudged", ["Recovered"])
+
+
+def test_copies_of_a_few_unlucky_rows_raise_no_alarm(model):
+    rows, now = [(uuid4().hex, k % 20) for k in range(2000)], model.now.timestamp()
+    model.ledger.append_predictions(
+        answered(one, model.revision, at=now, confidence=0.8 + k / 100) for one, k in rows
+    )
+    model.ledger.append_labels(truth(one, str(int(k >= 5))) for one, k in rows)
+    model.serve(2, rows=1000)
+    assert (model.condition("Decay").reason, model.incidents) == ("RepeatedRows", [])

@@ -205,15 +205,15 @@ def report_performance(
     )
     if state.skill.alarm and (skill := _build_skill_test(state, reference, sample, evidence)):
         decay = skill.add_to(decay, state.skill)
-    if decay.alarm is False and (pause := state.labels.check_pause(state.answers.latest_at)):
-        decay = _report_gap(Signal.DECAY, pause)
+    if decay.alarm is False and (gap := state.labels.find_doubt(state.answers.latest_at)):
+        decay = _report_gap(Signal.DECAY, gap)
     doubt = _doubt_segments(state, evidence, sample)
     segments = state.segments.report(reference, None if sample.gap else evidence, doubt)
     outside = state.input_range.explain_excess(reference, spec.ignore_columns)
     withheld = outside and f"No estimate: {outside}"
     estimated = () if withheld else list_estimated(state.answers.select_estimates(), evidence)
     return PerformanceReport(
-        findings=(add_segment_decay(decay, segments, evidence), shift),
+        findings=(_doubt_unweighted(add_segment_decay(decay, segments, evidence), plan), shift),
         segments=tuple(one.status for one in segments),
         measures=check.list_figures(),
         figure=FigureStatus(
@@ -283,6 +283,7 @@ def _build_evidence(
         uncertainty=state.answers.uncertainty or 1 / reference.performance.rows,
         batches=state.labels.batches,
         groups=state.labels.groups,
+        repeats=state.labels.repeats,
         replays=state.replays,
         parts=1 + bool(reference.segments) + has_measures,
         terms=terms,
@@ -325,24 +326,35 @@ def _judge_incomplete(evidence: Evidence, gap: Gap) -> tuple[Finding, ...]:
 
 
 def _judge(state: PerformanceState, evidence: Evidence, note: str) -> tuple[Finding, ...]:
-    """Return the findings. Stopped labels end no alarm or suspicion, and prove no health."""
+    """Return the findings. Doubtful labels end no alarm or suspicion, and prove no health."""
     decay, shift = evidence.describe_decay(state.decay), evidence.describe_shift(state.shift)
     if not evidence.calibration.sums:
         shift = _report_gap(shift.signal, NO_CALIBRATION)
     elif evidence.calibration.levels > 1 and not state.labels.has_confidences:
         shift = _report_gap(shift.signal, NO_CONFIDENCES)
-    pause = state.labels.check_pause(state.answers.latest_at)
+    gap = state.labels.find_doubt(state.answers.latest_at)
     return tuple(
-        _report_gap(one.signal, pause)
-        if pause and not (one.alarm or one.is_suspected)
-        else replace(one, message=f"{one.message} {pause.message if pause else note}".strip())
+        _report_gap(one.signal, gap)
+        if gap and not (one.alarm or one.is_suspected)
+        else replace(one, message=f"{one.message} {gap.message if gap else note}".strip())
         for one in (decay, shift)
     )
 
 
+def _doubt_unweighted(decay: Finding, plan: Plan) -> Finding:
+    """Withhold NoDecay if the objective has a weight. Unweighted alarms still begin and end."""
+    if decay.alarm is not False or not plan.objective.weight:
+        return decay
+    message = (
+        f"Decay by the weight {plan.objective.weight!r} cannot be ruled out, because the monitor"
+        f" counts all rows equally. {decay.message}"
+    )
+    return replace(decay, alarm=None, reason="WeightsNotJudged", message=message, is_overruled=True)
+
+
 def _doubt_segments(state: PerformanceState, evidence: Evidence, sample: Sample) -> str:
     """Return why the absence of an alarm proves nothing about any segment, if that is so."""
-    gap = sample.gap or state.labels.check_pause(state.answers.latest_at)
+    gap = sample.gap or state.labels.find_doubt(state.answers.latest_at)
     reason = gap.reason if gap else "BaselineOutdated" if evidence.holdout.is_outdated else ""
     return reason and f"Decay cannot be ruled out: {reason}"
 

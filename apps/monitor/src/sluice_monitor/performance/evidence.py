@@ -65,6 +65,8 @@ class Evidence:
     batches: History = field(default_factory=History)
     """See `Labels.batches`."""
     groups: Groups = field(default_factory=Groups)
+    repeats: float = 1
+    """See `Labels.repeats`."""
     replays: Replays = field(default_factory=Replays)
     parts: int = 1
     """Equal parts of `DECAY_SHARE`: for the loss, for any segments, and for any other measures."""
@@ -139,6 +141,13 @@ class Evidence:
             return Finding(
                 signal=Signal.DECAY, alarm=None, reason="BaselineOutdated", message=message
             )
+        unseen = (loss - means[CAPPED]) - (usual - self.holdout.capped_loss)
+        if not shown and min(loss - usual, unseen) > self.spec.min_decay * usual + TINY:
+            message = (
+                f"{said}. Decay cannot be ruled out: the difference comes from very large errors,"
+                f" which the test limits to {self.holdout.cap:.4g}. Check those rows and labels."
+            )
+            return Finding(signal=Signal.DECAY, alarm=None, reason="LargeErrors", message=message)
         if not shown:
             doubt = "; the difference may be noise or one bad day" * (growth > self.spec.min_decay)
             return Finding(
@@ -210,9 +219,9 @@ class Evidence:
 
     @cached_property
     def design_effects(self) -> Floats:
-        """See `Groups.compute_effects`."""
+        """See `Groups.compute_effects`. Copies of a row count as one."""
         shape = (len(self.history.rows), self._known_correlations.shape[1])
-        return np.broadcast_to(self.groups.compute_effects(self.history), shape)
+        return np.broadcast_to(self.groups.compute_effects(self.history).clip(self.repeats), shape)
 
     @property
     def shared_variance(self) -> float:

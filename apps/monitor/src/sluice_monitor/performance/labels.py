@@ -6,6 +6,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from pydantic import BaseModel, ConfigDict
 from sluice_core.api.monitor import Monitor
+from sluice_ledger.fit import MAX_LABELS
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_package.reference import Reference
 from sluice_package.shares import Floats
@@ -86,6 +87,8 @@ class Labels(BaseModel):
     """Once the revision is replaced, the time of the deployment's latest labelled prediction."""
     inherited_wait: float = 0
     """The wait for slow outcomes that earlier revisions needed."""
+    repeats: float = 1
+    """How many of the latest labelled rows there are for each distinct one."""
 
     @property
     def count(self) -> int:
@@ -141,6 +144,7 @@ class Labels(BaseModel):
             delays=self.delays.add(kinds[is_fair], behind[is_fair], times[is_fair]),
             horizon=self.horizon,
             inherited_wait=self.inherited_wait,
+            repeats=self.repeats,
             arrived_at=arrived_at,
             longest_pause=max(self.longest_pause, pause),
             has_confidences=self.has_confidences or any(a.confidence is not None for a in new),
@@ -166,8 +170,15 @@ class Labels(BaseModel):
         measures = _admit(self.measures, is_moved) if len(self.measures) else self.measures
         return self.model_copy(update={"history": history, "measures": measures})
 
-    def check_pause(self, now: float) -> Gap | None:
-        """Return a gap if labels have stopped while predictions continue."""
+    def find_doubt(self, now: float) -> Gap | None:
+        """Return a gap if labels are mostly copies, or have stopped while predictions continue."""
+        latest = min(self.count, MAX_LABELS)
+        if latest >= MIN_ROWS > latest / self.repeats:
+            return Gap(
+                "RepeatedRows",
+                f"The latest {latest:,} labels count as {latest / self.repeats:.0f}, because most"
+                " of their rows are copies. Submit labels for more distinct rows.",
+            )
         pause = now - self.arrived_at
         if not self.arrived_at or pause <= max(PAUSE_FACTOR * self.longest_pause, DAY):
             return None

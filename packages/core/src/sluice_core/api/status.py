@@ -345,7 +345,7 @@ class GateStatus(StatusModel):
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`, `CumulativeLoss`, `NoAnchor`,
     `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `UnrelatedLabels`,
     `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`, `CommonClass`, `RepeatedRows`,
-    `SharedFailures`, `Withdrawn` or `Suspected`."""
+    `Unweighted`, `SharedFailures`, `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `rollout explain --verbose` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)

@@ -42,7 +42,13 @@ class OutputRule:
         """Return the index of each row's class, given the probabilities of two classes."""
         assert self.threshold is not None
         positive = 1 if self.positive is None else classes.index(self.positive)
-        return np.where(probabilities[:, positive] >= self.threshold, positive, 1 - positive)
+        is_positive = reaches_threshold(probabilities[:, positive], self.threshold)
+        return np.where(is_positive, positive, 1 - positive)
+
+
+def reaches_threshold(scores: Any, threshold: float) -> Any:
+    """Return whether scores are at least the threshold. In single precision, 0.7 is 0.69999999."""
+    return (scores >= threshold) | (scores == float(np.float32(threshold)))
 
 
 NO_RULE: Final = OutputRule()

@@ -100,6 +100,7 @@ CONCERNS: Final[dict[str, str]] = {
     Concern.UNLABELLED_DAYS: "the models differ much more on days without labels",
     Concern.COMMON_CLASS: "it is not proven safe for the rarer class",
     Concern.REPEATED_ROWS: "most labelled rows are copies",
+    Concern.UNWEIGHTED: "the objective's weight was not judged",
     Concern.SHARED_FAILURES: "stable fails as often",
     Concern.WITHDRAWN: "later or corrected labels removed the proof",
     Concern.SUSPECTED: "harm or a trade-off is suspected",

@@ -33,6 +33,7 @@ _CONCERNS: Mapping[str, str] = {
     Concern.UNLABELLED_DAYS: "Days without labels",
     Concern.COMMON_CLASS: "Positive class is common",
     Concern.REPEATED_ROWS: "Repeated rows",
+    Concern.UNWEIGHTED: "Weight not judged",
     Concern.SHARED_FAILURES: "Both versions fail",
     Concern.WITHDRAWN: "No longer Safe",
     Concern.SUSPECTED: "Harm suspected",
