@@ -26,6 +26,7 @@ GROUP = re.compile(
     rf"group by \((?P<label>\w+)\) \(last_over_time\({SELECTOR}\[(?P<span>\w+)\]\)\)"
 )
 UNITS = {"ms": 1, "s": 1_000, "m": 60_000, "d": 86_400_000}
+WATCHER = "watcher"
 
 
 @dataclass(order=True)
@@ -106,6 +107,18 @@ class MemoryPrometheus(httpx.BaseTransport):
                 seen = [s for s in samples[first:end] if s.visible <= self.now]
                 if seen:
                     yield labels, seen
+
+
+class Querier(MemoryPrometheus):
+    """A deduplicated view of both replicas, whose samples have the label `watcher`."""
+
+    def _seen(self, found: re.Match[str], at: int) -> Iterable[tuple[Labels, list[Sample]]]:
+        shown: dict[Labels, list[Sample]] = {}
+        for labels, samples in super()._seen(found, at):
+            plain = tuple(pair for pair in labels if pair[0] != WATCHER)
+            first = min(shown.get(plain, samples), samples, key=lambda one: one[0].time)
+            shown[plain] = first
+        return shown.items()
 
 
 def _time(sample: Sample) -> int:

@@ -15,11 +15,11 @@ from sluice_operator.evidence.prometheus.metric_names import RUNTIME
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
 
 from support.prometheus.asking import source_on
-from support.prometheus.memory import MemoryPrometheus
+from support.prometheus.memory import WATCHER, MemoryPrometheus, Querier
 
 START, WEIGHT = 240, 10
 """The second in which the candidate gets traffic, and its percentage."""
-Timeline = NDArray[np.float64]
+Timeline, Counts = NDArray[np.float64], NDArray[np.int64]
 Series = tuple[str, dict[str, str], list[tuple[int, int]]]
 """A metric, its labels, and the second and value of each sample."""
 ORDERS = Counters(bad="orders_failed_total", total="orders_total", label="revision")
@@ -56,6 +56,8 @@ class Canary:
     """The share of scrapes that fail."""
     churns: bool = False
     """Whether a Pod of each revision is replaced, and its successor restarts."""
+    lag: int = 0
+    """If set, a second Prometheus scrapes this many seconds later, and Thanos merges both."""
 
     @property
     def step_at(self) -> int:
@@ -91,12 +93,18 @@ class Canary:
                         one - one[restart] * (time >= restart) for one in (good, failed)
                     )
                 for metric, labels, values in self._export(good, failed) if len(due) else ():
-                    samples = list(zip(due.tolist(), values[due].tolist(), strict=True))
-                    yield metric, {"revision": f"{name}-{role}", "pod": str(pod), **labels}, samples
+                    own = {"revision": f"{name}-{role}", "pod": str(pod), **labels}
+                    yield from self._scrape(metric, own, values, due)
 
-    def _export(
-        self, good: NDArray[np.int64], bad: NDArray[np.int64]
-    ) -> list[tuple[str, dict[str, str], NDArray[np.int64]]]:
+    def _scrape(
+        self, metric: str, labels: dict[str, str], values: Counts, due: Counts
+    ) -> Iterator[Series]:
+        for lag in sorted({0, self.lag}):
+            times = due[due + lag < len(values)] + lag
+            own = labels | {WATCHER: str(lag)} if self.lag else labels
+            yield metric, own, list(zip(times.tolist(), values[times].tolist(), strict=True))
+
+    def _export(self, good: Counts, bad: Counts) -> list[tuple[str, dict[str, str], Counts]]:
         if self.metric == "Counters":
             return [(ORDERS.total, {}, good + bad), (ORDERS.bad, {}, bad)]
         if self.metric == "LatencyExceedance":
@@ -170,7 +178,8 @@ def judge_canaries(
 
 def judge_in_memory(canary: Canary, runs: int, poll: int = 5, **edit: object) -> list[Run]:
     """Judge seeded rollouts with a Prometheus in memory."""
-    memory, names = MemoryPrometheus(), [f"run{number}" for number in range(runs)]
+    memory = Querier() if canary.lag else MemoryPrometheus()
+    names = [f"run{number}" for number in range(runs)]
     begin, rng = memory.now, np.random.default_rng(1)
     for name in names:
         for metric, labels, samples in canary.simulate(name, rng):

@@ -5,30 +5,15 @@ first in the queried range. Source: `dedupSeriesIterator` in pkg/dedup/iter.go o
 """
 
 import random
-import re
 from collections import Counter
-from collections.abc import Iterable
 
 import pytest
 from support.prometheus.asking import Scraped, ask, counts, source_on
 from support.prometheus.fleet import CANDIDATE, STABLE
-from support.prometheus.memory import Labels, MemoryPrometheus, Sample
+from support.prometheus.memory import WATCHER, Querier
 
-WATCHER = "watcher"
 INTERVAL = 5
 MOST_IN_AN_INTERVAL = 3 * INTERVAL
-
-
-class Querier(MemoryPrometheus):
-    """A deduplicated view of both replicas, whose samples have the label `watcher`."""
-
-    def _seen(self, found: re.Match[str], at: int) -> Iterable[tuple[Labels, list[Sample]]]:
-        shown: dict[Labels, list[Sample]] = {}
-        for labels, samples in super()._seen(found, at):
-            plain = tuple(pair for pair in labels if pair[0] != WATCHER)
-            first = min(shown.get(plain, samples), samples, key=lambda one: one[0].time)
-            shown[plain] = first
-        return shown.items()
 
 
 def both_watch(memory: Querier, time: int, told: Counter[tuple[str, str]]) -> None:

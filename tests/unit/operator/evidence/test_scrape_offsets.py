@@ -63,6 +63,14 @@ def test_a_change_of_load_is_no_sample_ratio_mismatch_but_lost_requests_are(rece
     assert count_rollbacks(replace(canary, received=received), poll=15) == rollbacks
 
 
+@pytest.mark.parametrize("lag", [4, 19])
+@pytest.mark.parametrize(("received", "verdict"), [(1.0, Verdict.SAFE), (0.5, Verdict.HARM)])
+def test_the_sample_ratio_is_judged_behind_a_prometheus_pair(lag, received, verdict):
+    canary = Canary(interval=30, seconds=300, metric="SampleRatio", rate=200.0, pods=(2, 2))
+    runs = judge_in_memory(replace(canary, lag=lag, received=received), 3)
+    assert {run.evidence.verdict for run in runs} == {verdict}
+
+
 def test_an_equal_candidate_becomes_safe():
     runs = judge_in_memory(Canary(interval=15, seconds=600, rate=800.0, pods=(2, 2)), 2, 15)
     assert all(isfinite(run.safe_after) for run in runs)

@@ -113,9 +113,14 @@ class CounterGroup:
 
     @property
     def interval(self) -> int:
-        """The time between two scrapes. It is the longest supported one until that is known."""
+        """The time between two scrapes. It is the longest supported one until that is known.
+
+        This is the upper quartile of the recent gaps. A missed scrape lengthens a gap, and Thanos
+        shortens many, because each query can return the samples of another Prometheus server.
+        """
         times = max((series.times for series in self.members.values()), key=len)
-        return min((MAX_INTERVAL_MS, *(new - old for old, new in pairwise(times[-4:]))))
+        gaps = sorted(new - old for old, new in pairwise(times[-9:])) or [MAX_INTERVAL_MS]
+        return min(gaps[(len(gaps) - 1) * 3 // 4], MAX_INTERVAL_MS)
 
     def scrapes(self, after: int, until: int) -> list[int]:
         """Return the times of valid scrapes after `after`, up to and including `until`."""

@@ -196,7 +196,7 @@ class Period:
         spans = [(group.last(0, self.start) or 0, group.last(0, end) or 0) for group in candidate]
         shifted = sum(_interpolate(one, *span) for one in stable for span in spans) / len(spans)
         ranges = self._list_ranges(end)
-        loads = [sum(_count_per_scrape(one, *select(one)) for one in stable) for select in ranges]
+        loads = [sum(_count_per_interval(one, *select(one)) for one in stable) for select in ranges]
         change = max(loads) - min(loads)
         return ScrapeOffset(
             shift=round(shifted) - self.stable.count(ranges[1]).total,
@@ -275,8 +275,10 @@ def _is_regular(group: CounterGroup, start: int, end: int) -> bool:
     return all(later - time < margin and old <= new for (time, old), (later, new) in samples)
 
 
-def _count_per_scrape(group: CounterGroup, after: int, until: int) -> float:
-    return _read_gains(group, after, until).total() / max(len(group.scrapes(after, until)), 1)
+def _count_per_interval(group: CounterGroup, after: int, until: int) -> float:
+    """Return the load of some scrapes. Behind Thanos, their periods differ in length."""
+    span = (group.last(0, until) or 0) - (group.last(0, after) or 0)
+    return _read_gains(group, after, until).total() * group.interval / max(span, 1)
 
 
 def _interpolate(group: CounterGroup, begin: int, end: int) -> float:
