@@ -9,7 +9,16 @@ from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
 from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES, find_capacity
 from support.messages import assert_message
 from support.seldon.states import Manner
-from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision
+from support.seldon.world import (
+    BEGINNING,
+    DEPLOYMENT,
+    NAMESPACE,
+    ONE,
+    THREE,
+    TWO,
+    SeldonWorld,
+    revision,
+)
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 NEWER, OLDER = KEEPS_ROUTES, "StatefulSetReady"
@@ -192,6 +201,21 @@ def test_a_dedicated_server_that_does_not_start_reports_the_secrets_that_it_need
     not_ready(world, TWO.name, "ScheduleFailed")
     said = world.observe().waiting[TWO.name]
     assert_message(said, f"Server {TWO.name}", "ledger-token", "store-keys")
+
+
+def test_a_candidate_is_scheduled_again_once_the_standby_has_freed_its_memory(world):
+    world.place = replace(world.place, memory="1Gi")
+    world.run(DesiredTraffic(stable=ONE, standby=THREE, standby_mirror=10, epoch=1))
+    rollout = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2, preparing_since=BEGINNING)
+    world.run(rollout, turns=1)
+    generations = set()
+    for _ in range(12):
+        not_ready(world, TWO.name, "ScheduleFailed")
+        is_loaded = THREE.name in world.names(SELDON_MODEL)
+        world.route(rollout)
+        generations.add((is_loaded, world.body(SELDON_MODEL, TWO.name)["metadata"]["generation"]))
+        world.paint()
+    assert generations == {(True, 1), (False, 2)}
 
 
 def not_ready(world, name, message, since="2025-12-31T00:00:00Z", **status):

@@ -51,6 +51,7 @@ from sluice_operator.backend.seldon.v2_autoscaling import (
     measure_server,
     render_autoscaler,
 )
+from sluice_operator.backend.seldon.v2_status import is_unscheduled
 from sluice_operator.backend.target import DeploymentTarget
 
 KINDS = (SELDON_SERVER, AUTOSCALER, SELDON_MODEL, SELDON_EXPERIMENT)
@@ -98,12 +99,30 @@ def render(
     if routing.stable is None:
         return ()
     servers = {name_of(body): body for body in objects.get(SELDON_SERVER, ())}
+    seen = replace(seen, failed_now=seen.failed_now | _find_crowded_out(target, routing, objects))
     context = RenderContext(target, routing, seen, _models_by_name(objects), servers)
     routes = safe_traffic(context)
     models = [_model(context, revision) for revision in routing.revisions]
     placed = [one for model in models if model is not None for one in _place(context, model)]
     every = (*placed, _entry_model(context, routes), _experiment(context, routes))
     return tuple(one for one in every if one is not None and not _waits_for_pods(context, one))
+
+
+def _find_crowded_out(
+    target: DeploymentTarget, routing: DesiredTraffic, objects: Objects
+) -> set[str]:
+    """Return the candidate if it may have lacked the memory that unloaded Models have since freed.
+
+    Seldon schedules a Model again only when it changes, or when a model server joins or leaves.
+
+    Source: the callers of `ScheduleFailedModels` in scheduler/pkg/agent/server.go, 2.6.0 and 2.10.2
+    """
+    models = {name_of(body): body for body in objects.get(SELDON_MODEL, ())}
+    wanted = {target.deployment, *(one.name for one in routing.revisions)}
+    body = models.get(routing.candidate.name) if routing.candidate else None
+    if body is None or not body["spec"].get("memory") or models.keys() - wanted:
+        return set()
+    return {name_of(body)} if is_unscheduled(body) else set()
 
 
 def safe_traffic(context: RenderContext) -> Routes:

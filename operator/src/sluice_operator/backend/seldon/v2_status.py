@@ -62,7 +62,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
                 failed_at[name_of(body)] = since
         else:
             waiting[name_of(body)] = said or "Seldon has not reported its state yet"
-            if condition.get("message") == UNSCHEDULED_STATE and name_of(body) in alone:
+            if is_unscheduled(body) and name_of(body) in alone:
                 waiting[name_of(body)] = f"{describe_wait(alone[name_of(body)])}; {said}"
     models = {name_of(body) for body in objects.get(SELDON_MODEL, ())}
     empty = {name: describe_wait(server) for name, server in alone.items() if name not in models}
@@ -162,6 +162,11 @@ def requested_routes(target: DeploymentTarget, objects: Objects) -> Routes | Non
     mirror = spec.get("mirror")
     mirrored = {mirror["name"]: int(mirror.get("percent") or 0)} if mirror else {}
     return Routes(weights=weights, mirror=mirrored)
+
+
+def is_unscheduled(model: Object) -> bool:
+    """Return whether Seldon has found no model server for a Model."""
+    return _condition(model).get("message") == UNSCHEDULED_STATE
 
 
 def _is_rendered(body: Object) -> bool:
