@@ -51,6 +51,12 @@ def test_the_host_header_does_not_mark_a_request_as_mirrored(headers):
     assert not identify_request("a", headers).mirrored
 
 
+@pytest.mark.parametrize("model", ["churn-0a_1", "churn-0b_1", "churn_2", ""])
+def test_under_seldon_only_the_revision_that_the_gateway_names_gets_copies(model):
+    headers = {"x-sluice-mirror": "churn-0a", "seldon-internal-model": model}
+    assert identify_request("a", headers).mirrored == (model == "churn-0a_1")
+
+
 def test_the_deadline_header_is_in_milliseconds_since_the_epoch():
     identity = identify_request("one", {"x-sluice-deadline": "1700000000500"})
     assert identity.deadline == 1_700_000_000.5

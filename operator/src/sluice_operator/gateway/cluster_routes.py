@@ -102,8 +102,8 @@ class HostSettings:
     """False where its name is taken by a revision of another deployment."""
     split: UserSplit | None = field(default=None, compare=False)
     """Not compared, because a new weight does not make the other settings pending."""
-    scored: str = field(default="", compare=False)
-    """The previous model, while it gets mirrored requests."""
+    shadow: str = field(default="", compare=False)
+    """The candidate or the previous model, while it gets mirrored requests."""
     preview: PreviewSettings | None = field(default=None, compare=False)
     upstreams: Upstreams | None = field(default=None, compare=False)
     """Set while the deployment has objects on the Kubernetes backend."""
@@ -178,11 +178,14 @@ def _build_seldon_host(name: str, one: HostSettings) -> Json:
     host = _build_host(name, list_domains(name, has_entry=one.has_entry))
     testers = build_route_config(one.preview, one.policy, for_seldon=True)
     host["typed_per_filter_config"] = one.answers | build_seldon_config(one.split) | testers
-    if one.split is None:  # a slow shadow must not hold up stable on a shared server
-        shadow = build_header(CANDIDATE_HEADER, f"{one.scored}=0")
-        return host | {"request_headers_to_add": [shadow]} if one.scored else host
-    candidate = build_header(CANDIDATE_HEADER, f"{one.split.candidate}={one.split.weight}")
-    return _add_user_routes(host) | {"request_headers_to_add": [candidate]}
+    # Seldon's copies equal their originals, so each request names the revision that gets copies.
+    added = [build_header(MIRROR_HEADER, one.shadow)] if one.shadow else []
+    if one.split:
+        host = _add_user_routes(host)
+        added.append(build_header(CANDIDATE_HEADER, f"{one.split.candidate}={one.split.weight}"))
+    elif one.shadow:  # a slow shadow must not hold up stable on a shared server
+        added.append(build_header(CANDIDATE_HEADER, f"{one.shadow}=0"))
+    return host | {"request_headers_to_add": added} if added else host
 
 
 def _build_host(deployment: str, domains: list[str]) -> Json:

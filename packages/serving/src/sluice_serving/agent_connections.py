@@ -20,10 +20,9 @@ from http import HTTPStatus
 from statistics import median
 
 from sluice_serving.errors import HttpError
-from sluice_serving.request_id import REQUEST_ID_HEADER
+from sluice_serving.request_id import MODEL_HEADER, REQUEST_ID_HEADER
 from sluice_serving.settings import parse_model_name
 
-MODEL_HEADER = "seldon-internal-model"
 CANDIDATE_HEADER = "x-sluice-candidate"
 """The gateway's `REVISION=WEIGHT`. It can be a few seconds behind Seldon's routes."""
 CROWDED = 12

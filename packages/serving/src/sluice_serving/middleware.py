@@ -27,7 +27,7 @@ from sluice_serving.admission import (
     admit,
     read_limit,
 )
-from sluice_serving.agent_connections import CONNECTIONS, MODEL_HEADER
+from sluice_serving.agent_connections import CONNECTIONS
 from sluice_serving.caller_guard import find_refusal
 from sluice_serving.errors import OUT_OF_MEMORY, HttpError
 from sluice_serving.http_body import (
@@ -50,7 +50,7 @@ from sluice_serving.limits import check_json_size
 from sluice_serving.memory_budget import Share
 from sluice_serving.record_batch import RecordBatch
 from sluice_serving.request_body import InvalidBodyError, parse_body
-from sluice_serving.request_id import FALLBACK_HEADER, RECORDS_HEADER
+from sluice_serving.request_id import FALLBACK_HEADER, MODEL_HEADER, RECORDS_HEADER
 from sluice_serving.settings import is_under_seldon_v1
 from sluice_serving.text import format_value
 from sluice_serving.trace import TraceLog

@@ -12,6 +12,8 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 
 REQUEST_ID_HEADER = "x-request-id"
 MIRROR_HEADER = "x-sluice-mirror"
+MODEL_HEADER = "seldon-internal-model"
+"""The Model to which Seldon Core 2 has routed a request, as `NAME_VERSION`."""
 FALLBACK_HEADER = "x-sluice-fallback"
 PREVIEW = "preview"
 """Marks a tester's request in that header, so that it is neither counted nor recorded."""
@@ -116,7 +118,8 @@ def _read_deadline(headers: Mapping[str, Any]) -> float | None:
 def is_mirrored(headers: Mapping[str, Any]) -> bool:
     """Return whether a Sluice router marked the request as a mirrored copy.
 
-    The host header is ignored, because clients control it. Seldon does not mark copies, so under
-    Seldon the operator counts no responses of a revision that only receives mirrored traffic.
+    The host header is ignored, because clients control it. Seldon Core 2 copies a request with the
+    same headers, so there the gateway names the revision that receives only copies.
     """
-    return str(headers.get(MIRROR_HEADER, "")) == "1"
+    revision = str(headers.get(MODEL_HEADER, "")).rpartition("_")[0]
+    return str(headers.get(MIRROR_HEADER, "")) in {"1", revision or "1"}

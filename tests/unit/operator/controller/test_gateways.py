@@ -21,6 +21,7 @@ from sluice_operator.controller.gateway.user_watch import UserWatch
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings, build_routes
+from sluice_operator.gateway.envoy_api import build_header
 from sluice_operator.gateway.fallback import build_route_config
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.token_file import build_token
@@ -116,6 +117,18 @@ def test_seldon_servers_can_recognize_the_copies_for_the_previous_model(percent)
     reader = HostReader(MemoryApiServer(), ObjectCache(), "shop", require_access=False)
     routes = build_routes(reader.read({"churn": body}, (), 0), require_access=False)
     assert ("churn-0a=0" in str(routes)) == bool(percent)
+    assert (str(build_header("x-sluice-mirror", "churn-0a")) in str(routes)) == bool(percent)
+
+
+@pytest.mark.parametrize("traffic", [{"mirrorPercent": 100}, {"desiredWeight": 0}])
+def test_seldon_servers_can_recognize_the_copies_for_a_candidate(traffic):
+    status = {"stable": {"name": "churn-0a"}, "candidate": {"name": "churn-0b"}, "traffic": traffic}
+    reader = HostReader(MemoryApiServer(), ObjectCache(), "shop", require_access=False)
+    hosts = reader.read({"churn": build_object("churn") | {"status": status}}, (), 0)
+    routes = str(build_routes(hosts, require_access=False))
+    assert (str(build_header("x-sluice-mirror", "churn-0b")) in routes) == (
+        "mirrorPercent" in traffic
+    )
 
 
 def test_a_preview_is_open_or_closed_only_when_all_pods_agree():

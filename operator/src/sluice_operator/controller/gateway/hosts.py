@@ -108,7 +108,7 @@ class HostReader:
             or select_fields(body)
             or resembles_revision(name)
             or find_split(body)
-            or _find_scored(body)
+            or _find_shadow(body)
             or maps[name]
             or not self.has_seldon
         }
@@ -122,12 +122,12 @@ class HostReader:
         revisions = read_revisions(body.get("status") or {})
         entry = self._store.get(SELDON_MODEL, self._namespace, name)
         owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
-        split, scored = find_split(body), _find_scored(body)
+        split, shadow = find_split(body), _find_shadow(body)
         preview = read_preview(body.get("status") or {}) if split else None
         is_direct = bool(upstreams and upstreams.weights) or not (self.has_seldon or entry)
         secret = self._secrets.get(_find_secret(body))
         paths = read_paths(body.get("status") or {}, upstreams.routes) if upstreams else None
-        traffic = split, scored, preview
+        traffic = split, shadow, preview
         basis = fields, revisions, traffic, owner, secret, upstreams, is_direct, paths
         if (known := self._built.get(name)) and known[0] == basis:
             return known
@@ -143,7 +143,7 @@ class HostReader:
             error=error,
             has_entry=owner == name,
             split=split,
-            scored=scored,
+            shadow=shadow,
             preview=preview,
             upstreams=upstreams,
             is_direct=is_direct,
@@ -208,10 +208,16 @@ def find_split(body: Object) -> UserSplit | None:
     return read_split(name_of(body), body.get("status") or {}, body["metadata"].get("uid", ""))
 
 
-def _find_scored(body: Object) -> str:
-    late = (body.get("status") or {}).get("followUp") or {}
-    is_mirrored = passes_gateway(body) and (late.get("scoring") or {}).get("mirrorPercent")
-    return str(late["baseline"]) if is_mirrored else ""
+def _find_shadow(body: Object) -> str:
+    status = (body.get("status") or {}) if passes_gateway(body) else {}
+    if status.get("candidate"):
+        return str(status["candidate"]["name"]) if _is_mirrored(status.get("traffic")) else ""
+    late = status.get("followUp") or {}
+    return str(late["baseline"]) if _is_mirrored(late.get("scoring")) else ""
+
+
+def _is_mirrored(traffic: Object | None) -> bool:
+    return bool(traffic and traffic.get("mirrorPercent"))
 
 
 def _find_secret(body: Object) -> str:
