@@ -212,8 +212,7 @@ class ObjectMemory(Memory):
             state.headline = ()  # makes the next pass run soon and retry
         else:
             state.saved, state.headline, state.shown_at = status, headline, done.seen.now
-            lacks_holds = bool(status.holds) and "holds" not in state.known
-            state.is_pruned = lacks_holds or self._has_new_settings()
+            state.is_pruned = _lacks_fields(state.known, shown)
 
     def _is_due(self, done: ReconcileResult, now: datetime) -> bool:
         """Return whether the periodic write of counts and messages is due."""
@@ -251,6 +250,16 @@ class ObjectMemory(Memory):
             sizes=read_sizes(self.store.all(SELDON_SERVER), namespace),
             objects=objects,
         )
+
+
+def _lacks_fields(stored: object, sent: object) -> bool:
+    """Return whether the API server has pruned a field, which it does without an error."""
+    if isinstance(stored, dict) and isinstance(sent, dict):
+        fields = ((key, one) for key, one in sent.items() if one is not None)
+        return any(key not in stored or _lacks_fields(stored[key], one) for key, one in fields)
+    if isinstance(stored, list) and isinstance(sent, list):
+        return any(map(_lacks_fields, stored, sent))
+    return False
 
 
 def write_status(

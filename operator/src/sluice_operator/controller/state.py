@@ -243,7 +243,7 @@ class DeploymentState:
     failure: EngineFailure = NO_FAILURE
     """What kept the engine from acting in the last pass."""
     is_pruned: bool = False
-    """Whether an outdated CRD has dropped holds or approved settings from the last status write."""
+    """Whether an outdated CRD has dropped fields from the last status write."""
     limit: str = ""
     """The last reported reason why fewer replicas run than requested."""
     next_pass: datetime | None = None
@@ -278,8 +278,8 @@ class DeploymentState:
             return StallReason(reason="TemplateUnmet", message=self.wanted.template_error)
         if self.is_pruned:
             message = (
-                "the ModelDeployment CRD is outdated, so holds can be lost, and changed settings"
-                " may not wait for approval; upgrade the CRDs"
+                "the ModelDeployment CRD is outdated, so new settings are ignored, and a restart"
+                " can lose holds, approvals and evidence; upgrade the CRDs"
             )
             return StallReason(reason="OutdatedCRD", message=message)
         if self.external.alias_error and not self.failure.text:

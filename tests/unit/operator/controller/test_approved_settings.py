@@ -1,5 +1,6 @@
 """A change of settings waits for approval, while each revision keeps its own."""
 
+from copy import deepcopy
 from datetime import timedelta
 
 import pytest
@@ -191,6 +192,7 @@ def test_a_crd_that_drops_the_settings_is_reported(world, monkeypatch):
     write = world.memory.replace_status
 
     def prune(kind, body):
+        body = deepcopy(body)
         body["status"].get("governance", {}).pop("settings", None)
         return write(kind, body)
 
@@ -199,10 +201,27 @@ def test_a_crd_that_drops_the_settings_is_reported(world, monkeypatch):
     world.until(lambda: world.condition("Stalled")["reason"] == "OutdatedCRD", within=400)
 
 
+@pytest.mark.parametrize("path", ["traffic.peakWeight", "conditions.0.message"])
+def test_a_crd_that_drops_any_other_field_is_reported(world, monkeypatch, path):
+    write, (*parents, field) = world.memory.replace_status, path.split(".")
+
+    def prune(kind, body):
+        body = part = deepcopy(body)
+        for key in ("status", *parents) if kind == MODEL_DEPLOYMENT else ():
+            part = part[int(key) if key.isdecimal() else key]
+        part.pop(field, None)
+        return write(kind, body)
+
+    monkeypatch.setattr(world.memory, "replace_status", prune)
+    world.deploy("v2", outputs=FLAG)
+    world.until(lambda: world.condition("Stalled")["reason"] == "OutdatedCRD", within=400)
+
+
 def test_a_crd_that_drops_the_holds_is_reported_until_it_is_upgraded(world, monkeypatch):
     write = world.memory.replace_status
 
     def prune(kind, body):
+        body = deepcopy(body)
         body["status"].pop("holds", None)
         return write(kind, body)
 
