@@ -68,6 +68,20 @@ def test_a_shadow_is_not_safe_by_limiting_large_errors(tmp_path, size, verdict):
         assert live.judge(labels, stable, candidate) == (verdict, None)
 
 
+def test_the_plain_log_loss_of_a_certain_error_is_that_of_scikit_learn(tmp_path):
+    labels, right = np.tile(["a", "b"], 200), np.full(400, 0.8)
+    wrong, certain = np.append("b", labels[1:]), np.append(1.0, right[1:])
+    objective = ModelObjective(goal="score", positive="b", has_probabilities=True)
+    with open_gate(tmp_path, objective, metric="LogLoss", margin=str(MARGIN)) as live:
+        live.judge(labels, labels, wrong, (right, certain))
+        found = live.state.evidence.paired.loss
+    old, new = (
+        metrics.log_loss(labels, np.where(classes == "b", scores, 1 - scores))
+        for classes, scores in ((labels, right), (wrong, certain))
+    )
+    assert found == pytest.approx(new / old - 1)
+
+
 def test_a_shadow_from_before_the_veto_is_counted_again(tmp_path):
     labels, stable, candidate = (one[:600] for one in draw(np.random.default_rng(0), 2))
     candidate[0] += 300

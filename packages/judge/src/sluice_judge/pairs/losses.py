@@ -19,8 +19,11 @@ from sluice_judge.pairs.wealth import bet_on_errors
 SMALLEST_PROBABILITY = 0.001
 _WIDEST = 3.0
 """No error counts as more than this multiple of the cap."""
-_PLAIN_CAP, _PLAIN_PROBABILITY = 1e4, 1e-15
-"""Plain losses stay finite. The cap, in outlier limits, lets a correction undo a wild label."""
+_PLAIN_CAP, _PLAIN_PROBABILITY = 1e4, float(np.finfo(float).eps)
+"""Plain losses stay finite. The cap, in outlier limits, lets a correction undo a wild label.
+
+Source: `log_loss` of scikit-learn, which clips probabilities at the machine precision.
+"""
 
 
 def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> FloatArray:
