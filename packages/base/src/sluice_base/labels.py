@@ -29,7 +29,10 @@ _NUMBER = re.compile(r"[-+]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][-+]?[0-9]{1,6})?
 _COMMA = re.compile(r"([-+]?[0-9]+),([0-9]+)")
 _THOUSANDS = re.compile(r"[-+]?[1-9][0-9]{0,2},[0-9]{3}")
 _NO_VALUE = re.compile(
-    r"\\N|#?N/?A|<NA>|NaN|NaT|\(?null\)?|None|nil|pending|unlabell?ed|tbd|[-?.\s]*", re.IGNORECASE
+    r"\\N|#?N/?A|<NA>|-?NaN|NaT|\(?null\)?|None|nil|pending|unlabell?ed|tbd|[-?.\s]*"
+    r"|#N/A N/A|-?1\.#(?:IND|QNAN)"  # with the above, what pandas reads as missing
+    r"|#NV|#DIV/0!|#(?:NULL|NUM|REF|VALUE)!|#NAME\?",  # a spreadsheet's failed formulas
+    re.IGNORECASE,
 )
 _CURRENCY = r"\s?(?:[$€£¥₹]|EUR|USD|GBP|CHF)\s?"
 _FORMATTED = re.compile(
