@@ -23,9 +23,10 @@ ROUTES = {
     "versions": [f":versions-{STABLE}_40:", f":versions-{CANDIDATE}_17:"],
     "unloaded": [":unloaded_1:"],
     "timeouts": [],
+    "scored": [f":scored-{STABLE}_1:"],
     "paths": [f":paths-{STABLE}_1:", f":paths-{CANDIDATE}_1:"],
 }
-RECEIVED = []
+RECEIVED, MARKS = [], []
 TURNS = {name: cycle(routes) for name, routes in ROUTES.items()}
 
 
@@ -38,6 +39,7 @@ class Seldon(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers["content-length"]))
         model, pin = self.path.split("/")[3], self.headers[ROUTE]
         RECEIVED.append((self.headers["seldon-model"], self.path))
+        MARKS.append(self.headers.get_all("x-sluice-mirror"))
         if not ROUTES[model]:
             self.rfile.read(1)
             return
@@ -60,9 +62,10 @@ class Client:
         with suppress(httpx.HTTPError):
             return self._http.get(self._gateway.url)
 
-    def send(self, model, user="", path="/v2/models/{}/infer"):
+    def send(self, model, user="", path="/v2/models/{}/infer", headers=()):
         url = self._gateway.url + path.format(model)
-        response = self._http.post(url, json={}, headers={"x-sluice-user": user} if user else {})
+        named = {"x-sluice-user": user} if user else {}
+        response = self._http.post(url, json={}, headers=named | dict(headers))
         return response.headers.get(ROUTE), response.status_code
 
     def read_metrics(self):
@@ -87,6 +90,7 @@ def client(tmp_path_factory):
     threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
     gateway = GatewayProcess(tmp_path_factory.mktemp("users"), server.server_port)
     hosts = {name: build_host(name) for name in ROUTES}
+    hosts["scored"] = HostSettings(shadow=f"scored-{CANDIDATE}")
     gateway.mount(build_config(hosts, require_access=False).archive)
     process = gateway.start()
     try:
@@ -137,3 +141,9 @@ def test_timeouts_without_a_route_or_user_make_the_counts_incomplete(client):
     counts = client.count("timeouts")
     assert counts["stable_errors_bad"] + counts["candidate_errors_bad"] == 1
     assert counts["incomplete_set"] == 1
+
+
+@pytest.mark.parametrize(("model", "marks"), [("scored", [f"scored-{CANDIDATE}"]), ("paths", None)])
+def test_only_the_gateway_names_the_revision_that_gets_copies(client, model, marks):
+    client.send(model, headers={"x-sluice-mirror": "1"})
+    assert MARKS[-1] == marks
