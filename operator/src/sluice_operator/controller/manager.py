@@ -174,6 +174,7 @@ class Operator:
         dependencies = replace(
             built,
             audit=audit,
+            find_rejection=audit.find_rejection,
             recording=RecordingSync(self.open_ledger, self.queue.add),
             clients=lambda body, spec: replace(
                 built.clients(body, spec),

@@ -60,8 +60,9 @@ from sluice_operator.controller.urgent import UrgentPasses
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.notifications.outbox import restore_notifications
-from sluice_operator.registry.follow import remember_pinned
+from sluice_operator.registry.follow import await_tags, remember_pinned
 from sluice_operator.registry.sync import RegistrySync
+from sluice_operator.registry.uri import parse_alias
 from sluice_operator.rollout.acceptance import list_trade_offs
 from sluice_operator.rollout.conditions import (
     Condition,
@@ -136,8 +137,8 @@ class Dependencies:
     """Reads a namespace's retention period from its ledger. Unset if records are never deleted."""
     ledger_state: Callable[[Key], LedgerState] = lambda _key: LedgerState()
     """Returns the last result of `read_retention`, without blocking."""
-    find_rejection: Callable[[Spec, Status], str] = lambda *_: ""
-    """Returns `Observation.rejection` from a record other than the registry."""
+    find_rejection: Callable[[Key, Spec, Status], str | None] = lambda *_: ""
+    """Returns `Observation.rejection` from outside the registry, or None while that is read."""
 
     def registry_of(self, key: Key) -> RegistrySync:
         """Return the registry of one deployment."""
@@ -254,11 +255,9 @@ class Reconciler:
             return self._wait(state, body, state.wanted.spec, WAITING_FOR_NAME)
         if spec is None and not is_deleted(body):
             uri = state.wanted.spec.model.uri
-            message = Message(
-                "WaitingForVersion",
-                f"Waiting for the registry to resolve {uri} to a version",
-                uri=uri,
-            )
+            text = f"Waiting for the registry to resolve {uri} to a version"
+            text = text if parse_alias(uri) else f"Checking whether {uri} was rolled back"
+            message = Message("WaitingForVersion", text, uri=uri)
             return self._wait(state, body, state.wanted.spec, message)
         is_routed = not (is_deleted(body) or state.wanted.spec.is_external)
         if is_routed and self._deps.is_unguarded(body):
@@ -276,6 +275,9 @@ class Reconciler:
             state.registry, state.status, lambda: deps.clients(body, spec).read_sources()
         )
         resolved = registry.resolve(key, spec, state.status, known)
+        rejection = deps.find_rejection(key, resolved.spec or spec, state.status)
+        if rejection is None and resolved.spec:
+            resolved = await_tags(spec, state.status, resolved.known, None)
         resolved = registry.report(key, spec, state.saved, resolved)
         known = state.registry = resolved.known
         is_reported = registry.writes_back and _uses_registry(spec, state.status)
@@ -299,7 +301,7 @@ class Reconciler:
             registry=known if known.alias or known.pinned or is_reported else None,
             is_resolving=resolved.is_resolving,
             alias_error=resolved.error,
-            rejection=deps.find_rejection(spec, state.status) or resolved.rejection,
+            rejection=rejection or resolved.rejection,
             is_status_lost=_is_status_lost(body, state.status),
         )
         problems += (one.message for one in conditions if one.status is False)

@@ -328,7 +328,8 @@ def _is_silent(status: Status, serving: ServingStatus) -> bool:
 def _message(status: Status, serving: ServingStatus, stall: StallReason) -> str:
     """Return the status message: any current problem, followed by the last decision."""
     said, why = format_message(status.message), format_message(stall.message)
-    said = said if why in said else format_message(f"{said}; {why}")
+    both = why if why.startswith(said) else format_message(f"{said}; {why}")
+    said = said if why in said else both
     if status.stable is None:
         return said
     earlier = _find_described_outage(status.message)

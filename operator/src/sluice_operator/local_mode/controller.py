@@ -151,7 +151,7 @@ class Controller:
             audit=self.audit,
             recording=self.recording,
             ledger_state=lambda _key: _read_ledger_state(home),
-            find_rejection=find_rejection,
+            find_rejection=lambda _key, spec, status: find_rejection(spec, status),
             gateway=gateway.apply if gateway else lambda *_: (),
         )
         self._reconciler = Reconciler(dependencies, intervals)

@@ -17,7 +17,7 @@ from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE
 from support.eventually import eventually
 from support.local.audited import AuditedLaptop
-from support.local.simulated import FAILING, NAME
+from support.local.simulated import FAILING, HEALTHY, NAME, wanted
 from support.rollout.clearance import OWNER, TESTER, VALIDATOR, digest_of, policy_body
 
 KEY = NAMESPACE, NAME
@@ -280,3 +280,53 @@ def test_deleting_a_revocation_does_not_revive_a_sign_off_without_a_policy(lapto
     eventually(lambda: datetime.now(UTC) >= revoked_at + timedelta(seconds=1))
     laptop.decide("2", TESTER, "Tester")
     assert laptop.run(30).status.weight == 20
+
+
+class RememberingLaptop(AuditedLaptop):
+    """Finds rolled-back models in the audit log, as the operator does in a cluster."""
+
+    def restart(self) -> None:
+        self.controller = Controller(
+            self.home,
+            self.world.clients,
+            clock=lambda: self.seconds,
+            open_ledger=self._open_ledger,
+            find_rejection=lambda *given: self.controller.audit.find_rejection(KEY, *given),
+        )
+
+    def apply(self, version: str, behaviour=HEALTHY):
+        self.world.behaviours[f"s3://models/{version}"] = behaviour
+        self.home.apply(wanted("", model={"uri": f"s3://models/{version}"}))
+        return self.run(4)
+
+    def request(self, verb: ActionVerb):
+        self.home.ask(NAME, verb, self.home.rollouts.revision_for(NAME, verb), "")
+        return self.run(8)
+
+    def recreate(self, version: str, *, restarts: bool):
+        self.home.delete(NAME)
+        assert self.run(5).home.deployments() == ()
+        if restarts:
+            self.restart()
+        return [one.uri for one in self.apply(version).status.routing.revisions]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_a_recreated_deployment_needs_a_retry_for_a_storage_uri(tmp_path, is_undone, restarts):
+    laptop = RememberingLaptop.at(tmp_path).apply("1").until(Phase.HEALTHY)
+    if is_undone:
+        laptop.apply("2").until(Phase.HEALTHY).request(ActionVerb.UNDO)
+    else:
+        laptop.apply("2", FAILING)
+    laptop.until(Phase.ROLLED_BACK).run(1)
+    assert laptop.recreate("1", restarts=restarts) == ["s3://models/1"]
+    assert laptop.recreate("2", restarts=restarts) == []
+    laptop.request(ActionVerb.RETRY).until(Phase.HEALTHY)
+    assert laptop.recreate("2", restarts=restarts) == ["s3://models/2"]
+
+
+def test_a_first_model_starts_if_the_log_cannot_be_read(tmp_path):
+    laptop = RememberingLaptop.at(tmp_path)
+    laptop.set_available(is_available=False)
+    assert laptop.apply("1").until(Phase.HEALTHY).status.stable

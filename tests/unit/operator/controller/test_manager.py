@@ -3,13 +3,13 @@
 import pytest
 from sluice_core.controller.leader_election import LeaderElector
 from sluice_kube.resources import EVENT, LEASE, MODEL_APPROVAL, MODEL_DEPLOYMENT
-from sluice_ledger.audit import AuditQuery
+from sluice_ledger.audit import AuditEvent, AuditKind, AuditQuery
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.manager import STUCK_SECONDS, Operator
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.workqueue import WorkQueue
-from sluice_operator.simulation.world import World
+from sluice_operator.simulation.world import START, World
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message
 from support.operator.world import CANARY, KEY, NAME, NAMESPACE
@@ -77,11 +77,29 @@ def test_only_the_leader_writes_the_audit_log(tmp_path):
     audit.run_once()
     assert not (tmp_path / "db").exists()
     replica.lead()
-    replica.operator.reconciler.reconcile(KEY)
-    audit.run_once()
+    for _ in range(2):  # the first pass waits until the log has been read
+        replica.operator.reconciler.reconcile(KEY)
+        audit.run_once()
     with SqliteLedger(tmp_path / "db") as ledger:
         entries = ledger.read_audit(AuditQuery(namespace=NAMESPACE)).entries
     assert sorted(one.kind for one in entries) == ["approval", "deployment", "traffic"]
+
+
+def test_a_new_leader_reads_the_audit_log_before_it_starts_a_model(tmp_path):
+    data = {"uri": "s3://models/v1", "digest": "", "outcome": "RolledBack", "peakWeight": 10}
+    verdict = AuditEvent(id="1", time=START, kind=AuditKind.VERDICT, deployment=NAME, data=data)
+    with SqliteLedger(tmp_path / "db") as ledger:
+        ledger.in_namespace(NAMESPACE).append_audit([verdict])
+    replica = Replica(lambda namespace: SqliteLedger(tmp_path / "db").in_namespace(namespace))
+    spec = {"model": {"uri": "s3://models/v1"}} | CANARY
+    metadata = {"name": NAME, "namespace": NAMESPACE}
+    replica.memory.create(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
+    replica.lead()
+    for expected in ("Checking whether", "ended as RolledBack"):
+        replica.operator.reconciler.reconcile(KEY)
+        status = replica.operator.reconciler.state(KEY).status
+        assert (status.candidate, expected in status.message) == (None, True)
+        replica.operator._dependencies.audit.run_once()
 
 
 def test_a_replica_is_unready_until_the_initial_sync_is_done(replica):

@@ -115,6 +115,7 @@ def test_users_see_the_rejection_and_its_remedy(laptop, has_stable):
     assert shown.exit_code == 2
     text = " ".join(shown.output.split())
     assert all(one in text for one in ("ended as RolledBack", "rollout retry")), text
+    assert laptop.home.rollouts.find(NAME)["status"]["message"].count("ended as") == 1
     assert laptop.apply({"uri": uri("3")}).loaded[-1] == uri("3")
 
 

@@ -19,7 +19,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import generation
 from sluice_core.governance.settings import list_changes, select_settings
 from sluice_core.message import get_code
-from sluice_core.phase import IDLE_PHASES, show_log_outcome
+from sluice_core.phase import IDLE_PHASES, Outcome, show_log_outcome
 from sluice_core.text import format_message
 from sluice_core.types import Revision
 from sluice_kube.interface import Plain
@@ -158,11 +158,12 @@ def find_creation_time(body: Object, now: datetime) -> datetime:
 
 
 def build_verdict_event(
-    body: Object, ended: Attempt, registry: RegistryStatus | None
+    body: Object, ended: Attempt, status: Status, registry: RegistryStatus | None
 ) -> AuditEvent:
     """Return the outcome of an attempt. The ID has no UID, because a restore changes that."""
     shown = body.get("status") or {}
     gates = shown.get("gates", ()) if shown.get("attempt") == ended.number else ()
+    undone = _find_undone(status, ended)
     return AuditEvent(
         id=derive_event_id(name_of(body), ended.number, ended.outcome, ended.ended_at.timestamp()),
         time=ended.ended_at,
@@ -180,8 +181,17 @@ def build_verdict_event(
             "cause": format_message(ended.cause),
             "peakWeight": ended.peak_weight,
             "gates": [{key: one[key] for key in _GATE_FIELDS if key in one} for one in gates],
+            **({"undone": _describe(undone, registry)} if undone else {}),
         },
     )
+
+
+def _find_undone(status: Status, ended: Attempt) -> Revision | None:
+    """Return what an undo after the bake has replaced, which has no attempt of its own."""
+    earlier = (one for one in status.history if one.number < ended.number)
+    promoted = [one.revision for one in earlier if one.outcome is Outcome.PROMOTED]
+    is_return = ended.outcome is Outcome.PROMOTED and ended.revision in promoted
+    return promoted[-1] if is_return and promoted[-1].name in status.rejected else None
 
 
 def build_record_event(before: Object, after: Object) -> AuditEvent | None:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from sluice_base.backoff import compute_backoff
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.controller.metadata import is_deleted
 from sluice_core.text import format_count, format_message
 from sluice_kube.errors import SluiceError
@@ -32,10 +33,13 @@ from sluice_ledger.errors import LedgerError
 from sluice_operator.controller.audit import events
 from sluice_operator.controller.audit.sender import AuditSender, OpenLedger, Recorded
 from sluice_operator.controller.audit.trainer_index import TrainerIndex
+from sluice_operator.controller.audit.verdict_index import VerdictIndex
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.rollout.status import Attempt
+from sluice_operator.rollout.revision import build_revision
+from sluice_operator.rollout.rules.rejections import needs_lookup
+from sluice_operator.rollout.status import Attempt, Status
 
 SENDERS = 4
 FIRST_RETRY_SECONDS, LONGEST_RETRY_SECONDS = 0.5, 10.0
@@ -80,6 +84,9 @@ class _Lane:
     classes: dict[str, str] = field(default_factory=dict)
     """The last declared risk class that was in effect, by deployment."""
     trainers: TrainerIndex = field(default_factory=TrainerIndex)
+    verdicts: VerdictIndex = field(default_factory=VerdictIndex)
+    has_tried: bool = False
+    """Whether the first attempt to read the log has ended."""
     is_governed: bool = False
     is_caught_up: bool = False
     problem: str = NOT_READ
@@ -114,7 +121,7 @@ class AuditWriter:
         self, sources: AuditSources | None = None, clock: Callable[[], float] = time.monotonic
     ) -> None:
         self.notify: Callable[[Key], None] = lambda _key: None
-        """Requests a pass of a governed deployment whose log has changed."""
+        """Requests a pass after the first read of the log, or after a change under a policy."""
         self._sources, self._clock = sources, clock
         self._queue = WorkQueue(clock)
         self._lock = threading.Condition()
@@ -160,6 +167,15 @@ class AuditWriter:
         with self._lock:
             return lane.classes.get(key[1], "") if (lane := self._lanes.get(key[0])) else ""
 
+    def find_rejection(self, key: Key, spec: Spec, status: Status) -> str | None:
+        """Return `Observation.rejection`, or None during the first attempt to read the log."""
+        wanted = build_revision(status.deployment, spec)
+        if self._sources is None or not needs_lookup(status, wanted):
+            return ""
+        with self._lock:
+            lane = self._find_lane(key[0])
+            return lane.verdicts.find_rejection(key[1], wanted) if lane.has_tried else None
+
     def lead(self, namespaces: Iterable[str]) -> None:
         """Start recording. These namespaces are compared with the log even if they are empty."""
         with self._lock:
@@ -193,6 +209,8 @@ class AuditWriter:
             for event in changes:
                 if event.kind is AuditKind.CLEARANCE:
                     lane.remember_class(event)
+                elif event.kind is AuditKind.VERDICT:
+                    lane.verdicts.add(event)
             if changes:
                 self._add(namespace, changes)
 
@@ -320,6 +338,7 @@ class AuditWriter:
         assert self._sources is not None
         store, now = self._sources.store, self._sources.now()
         decisions = lane.sender.read(AuditQuery(kinds=_DECISIONS))
+        verdicts = lane.sender.read(AuditQuery(kinds=(AuditKind.VERDICT,)))
         missed = lane.sender.find_missed(self._sources.cluster, store, now)
         clearances = lane.sender.list_last_clearances() if lane.is_governed else ()
         with self._lock:
@@ -328,6 +347,8 @@ class AuditWriter:
                     lane.remember_class(entry)
             for entry in decisions:
                 lane.remember_decision(entry)
+            for entry in verdicts:
+                lane.verdicts.add(entry)
             lane.pending += (
                 events.build_approval_event(body, now)
                 for body in store.all(MODEL_APPROVAL)
@@ -354,7 +375,8 @@ class AuditWriter:
             elif lane.pending or lane.is_governed:
                 self._queue.add((namespace, ""), 0 if lane.pending else PROBE_SECONDS)
             is_changed = has_news or problem != before
-            names = tuple(lane.seen) if lane.is_governed and is_changed else ()
+            is_awaited = (lane.is_governed and is_changed) or not lane.has_tried
+            names, lane.has_tried = tuple(lane.seen) if is_awaited else (), True
             self._lock.notify_all()
         if problem and problem != before:
             _log.warning("%s: cannot write the audit log, will retry: %s", namespace, problem)
@@ -413,7 +435,7 @@ def _list_changes(
     status = state.status
     if status.history != seen.history:
         ended, seen.history = [a for a in status.history if a not in seen.history], status.history
-        yield from (events.build_verdict_event(body, one, state.registry) for one in ended)
+        yield from (events.build_verdict_event(body, one, status, state.registry) for one in ended)
     earlier, seen.traffic = seen.traffic, events.identify_traffic(status)
     if earlier != seen.traffic and (status.epoch or status.stable) and not status.is_external:
         since = events.estimate_traffic_time(body, status, now) if earlier is None else now

@@ -14,7 +14,7 @@ from sluice_operator.rollout.rules.rollback import MAX_REJECTED
 from sluice_operator.rollout.status import Attempt, Status
 
 VERSION_REJECTED = "VersionRejected"
-_LOAD_FAILURES = frozenset({"CandidateFailed", "CandidateNotReady"})
+LOAD_FAILURES = frozenset({"CandidateFailed", "CandidateNotReady"})
 
 
 def adopt_rejection(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -57,7 +57,7 @@ def needs_lookup(status: Status, wanted: Revision) -> bool:
 
 def rejects_model(status: Status, attempt: Attempt) -> bool:
     """Return whether an attempt has rejected its package. Other requirements may fix its load."""
-    has_run = attempt.peak_weight or get_code(attempt.cause) not in _LOAD_FAILURES
+    has_run = attempt.peak_weight or get_code(attempt.cause) not in LOAD_FAILURES
     return bool(has_run) and attempt.revision.name in status.rejected
 
 
@@ -68,12 +68,12 @@ def _is_new(status: Status, wanted: Revision) -> bool:
 
 
 def _find_attempt(status: Status, wanted: Revision) -> Attempt | None:
-    same = (one for one in reversed(status.history) if _is_same_package(one.revision, wanted))
+    same = (one for one in reversed(status.history) if is_same_package(one.revision, wanted))
     return next(same, None)
 
 
-def _is_same_package(one: Revision, other: Revision) -> bool:
-    """A registered version never changes, but a path can be overwritten."""
+def is_same_package(one: Revision, other: Revision) -> bool:
+    """Return whether two revisions have one model. A path can be overwritten, unlike a version."""
     if one.digest and other.digest:
         return one.digest == other.digest
     is_fixed = one.uri.startswith(REGISTRY_PREFIX) or one.digest == other.digest
