@@ -1,9 +1,12 @@
 """Checks each pass against the invariants on the time after a promotion."""
 
+from datetime import timedelta
+
 from sluice_core.phase import IDLE_PHASES, Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import ActionVerb, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
 
@@ -31,7 +34,7 @@ class FollowUps:
         if after.going_back and after.attempt != before.attempt and not is_asked:
             self._check_undo(done)
         late = after.follow_up
-        if late and after.phase in IDLE_PHASES and not done.decision.events:
+        if late and after.phase in IDLE_PHASES and not _is_passing(done):
             has_harm = late.scoring and _has_harm(after, only_later=True)
             if has_harm or late.harm_proven:
                 self._expect("11 late harm", late.obstacle, "neither undone nor explained")
@@ -55,8 +58,15 @@ class FollowUps:
             self._expect("11 scoring", name in seen.serving.ready or seen.serving.error, "unready")
         elif (scoring := status.scoring) and status.phase is Phase.HEALTHY:
             is_over = seen.now >= scoring.until or status.follow_up.harm_proven
-            is_busy = status != done.before or done.decision.requeue_after is not None
-            self._expect("11 scoring", scoring.problem or is_over or is_busy, "stopped silently")
+            is_next = (
+                _is_passing(done) and build_revision(status.deployment, done.spec) != status.stable
+            )
+            self._expect("11 scoring", scoring.problem or is_over or is_next, "stopped silently")
+
+
+def _is_passing(done: Reconciliation) -> bool:
+    """One rule decides each pass, so an action or the end of a phase delays the next by a pass."""
+    return done.decision.requeue_after == timedelta(0)
 
 
 def _has_harm(status: Status, *, only_later: bool = False) -> bool:
