@@ -12,6 +12,7 @@ import json
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from math import inf
 from typing import Any
 
@@ -39,7 +40,7 @@ DIGEST_DIGITS = 12
 FULL_CHARACTERS = 64_000
 """The length above which a journal is rotated. etcd limits the whole object to 1.5 MB."""
 MOST_PAGES = 24
-"""The maximum number of pages per attempt. The oldest pages are deleted first."""
+"""The maximum number of pages up to an attempt's end, and after it. The oldest are deleted."""
 MOST_WAITING = 240
 """The maximum number of buffered entries. A longer API server outage leaves a gap."""
 FIGURES_EVERY = 12
@@ -231,17 +232,28 @@ def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:
     whole = [run for run in runs if not run.get("spec", {}).get("page")]
     status = (whole[0].get("status") or {}) if whole else {}
     # A page that the RolloutRun does not list yet is from an interrupted write, and repeats lines.
-    last = max((one["number"] for one in status.get("pages", ())), default=0) if whole else inf
+    listed = [one["number"] for one in status.get("pages", ())]
+    last = max(listed, default=0) if whole else inf
     pages = [run for run in runs if 0 < run.get("spec", {}).get("page", 0) <= last]
     ordered = (*sorted(pages, key=lambda page: page["spec"]["page"]), *whole)
+    is_start = ordered[0]["spec"]["page"] == 1 if pages else not last
+    end = read_end(status["journalEnd"]) if "journalEnd" in status else None
+    # The chain ends before the pages that have expired after the attempt's end.
+    cut = next((one for one, other in pairwise(listed) if other > one + 1), 0)
+    count = sum(page["spec"]["page"] <= cut for page in pages)
+    yield from _parse_runs(ordered[:count], is_start=is_start, end=None)
+    yield from _parse_runs(ordered[count:], is_start=is_start and not count, end=end)
+
+
+def _parse_runs(
+    runs: Sequence[Mapping[str, Any]], *, is_start: bool, end: str | None
+) -> Iterator[Entry]:
     lines = [
         (f"{name}: cannot read journal entry {number}", line)
-        for run in ordered
+        for run in runs
         for name in (run.get("metadata", {}).get("name", ""),)
         for number, line in enumerate(_lines_of(run, name), start=1)
     ]
-    is_start = ordered[0]["spec"]["page"] == 1 if pages else not last
-    end = read_end(status["journalEnd"]) if "journalEnd" in status else None
     entries = parse_lines([line for _, line in lines], is_start=is_start, end=end)
     for problem, _ in lines:
         try:

@@ -129,7 +129,7 @@ class ReconcileResult:
 def pending_writes(result: ReconcileResult) -> PendingWrites:
     """Return the RolloutRun entry, events and action results, or nothing if nothing changed."""
     before, after = result.before, result.after
-    if persistent_part(before) == persistent_part(after) and not result.decision.events:
+    if _strip_scoring(before) == _strip_scoring(after) and not result.decision.events:
         return PendingWrites()
     ended = after.history[-1] if after.history else None
     news = ended is not None and ended.number == after.attempt and ended not in before.history
@@ -140,6 +140,14 @@ def pending_writes(result: ReconcileResult) -> PendingWrites:
         actions=_build_action_results(result),
         checkpoint=bool(after.gates or after.follow_up),
     )
+
+
+def _strip_scoring(status: Status) -> Status:
+    """A year of retries and outages of the scoring would displace the rollout's decisions."""
+    if status.follow_up and status.scoring:
+        follow_up = replace(status.follow_up, scoring=None)
+        status = replace(status, follow_up=follow_up, standby=None, epoch=0)
+    return persistent_part(status)
 
 
 def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:

@@ -191,7 +191,10 @@ class RunRecorder:
         }
 
     def _rotate_journal(self, run: Object, shown: Plain, journal: str) -> Plain:
-        """Move a journal to its own page, and delete the oldest pages above the limit."""
+        """Move a journal to its own page, and delete the oldest pages above the limit.
+
+        Pages after the attempt's end have their own limit, because scoring writes them for a year.
+        """
         pages = list(shown.get("pages", ()))
         number = pages[-1]["number"] + 1 if pages else 1
         since, until = shown["journalSince"], shown["journalUntil"]
@@ -208,9 +211,11 @@ class RunRecorder:
         status = {"journal": journal, "journalSince": since, "journalUntil": until}
         self._cluster.replace_status(ROLLOUT_RUN, {**page, "status": status})
         pages.append({"number": number, "since": since})
-        for old in pages[:-MOST_PAGES]:
+        count = sum(one["since"] <= shown.get("endedAt", until) for one in pages)
+        expired = pages[:count][:-MOST_PAGES] + pages[count:][:-MOST_PAGES]
+        for old in expired:
             self._cluster.delete(ROLLOUT_RUN, namespace, page_name(name, old["number"]))
-        return shown | {"pages": pages[-MOST_PAGES:]}
+        return shown | {"pages": [one for one in pages if one not in expired]}
 
     def _run(self, state: DeploymentState, body: Object, attempt: int) -> Object:
         """Get or create the RolloutRun of an attempt, and delete the one past the history limit."""

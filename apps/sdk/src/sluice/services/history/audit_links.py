@@ -45,16 +45,25 @@ def _compare(record: ReplayedAttempt, entries: Sequence[AuditEntry]) -> Replayed
     moments = [one.seen.now for one in record.replay]
     confirmed, mismatches = 0, {}
     for entry in entries:
+        place = bisect_right(moments, entry.time)
         if number := numbers.get(entry.data.get("link", "")):
             confirmed = max(confirmed, number)
         # An earlier entry is about an expired page, or about a deleted deployment of the same name.
-        elif entry.time > moments[0]:
-            mismatches[bisect_right(moments, entry.time)] = (
+        elif entry.time > moments[0] and not _has_expired(record, place):
+            mismatches[place] = (
                 f"audit log entry {entry.sequence} has the hash of another journal up to"
                 f" {entry.time:%Y-%m-%d %H:%M:%S}, so this one was rewritten, truncated, or"
                 " restored from an older backup"
             )
     return replace(record, confirmed=confirmed, mismatches={**mismatches, **record.mismatches})
+
+
+def _has_expired(record: ReplayedAttempt, number: int) -> bool:
+    """Return whether a gap follows a decision after the attempt's end, where pages expire too."""
+    if number == len(record.replay) or not record.replay[number].resumed:
+        return False
+    history = record.replay[number - 1].decision.status.history
+    return any(one.number == record.attempt for one in history)
 
 
 def describe_proof(record: ReplayedAttempt) -> str:

@@ -232,9 +232,11 @@ def _missing_beginning(status: Plain, replay: Sequence[ReplayedDecision]) -> Ite
 
 
 def _missing_periods(replay: Sequence[ReplayedDecision]) -> tuple[str, ...]:
-    """Describe the gaps in which an earlier process ran passes but could not record them."""
+    """Describe the gaps whose passes an earlier process could not record, or have expired."""
+    gaps = ((one.seen.now, other.seen.now) for one, other in pairwise(replay) if other.resumed)
     return tuple(
-        f"decisions from {one.seen.now:%H:%M:%S} to {other.seen.now:%H:%M:%S} were not recorded"
-        for one, other in pairwise(replay)
-        if other.resumed
+        f"the record lacks the decisions from {start:%Y-%m-%d %H:%M} to {end:%Y-%m-%d %H:%M}"
+        if (end - start).days
+        else f"decisions from {start:%H:%M:%S} to {end:%H:%M:%S} were not recorded"
+        for start, end in gaps
     )

@@ -145,7 +145,9 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
         record.states = _read_states(status.get("checkpoint", ""))
     pages = status.get("pages", ())
     if pages and pages[0].get("number", 1) > 1:
-        record.notes.append(f"A long attempt keeps only its newest {len(pages)} journal pages.")
+        record.notes.append("A long attempt keeps only its newest journal pages.")
+    elif pages and pages[-1].get("number", 0) > len(pages):
+        record.notes.append("Of the journal pages after the attempt, only the newest are kept.")
     for page in pages:
         with _note_damage(record, f"Page {page.get('number')} of the journal"):
             key = page_name(run_name(name, number), page["number"])
