@@ -2425,7 +2425,8 @@ spec:
                     + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
                   message: longer than a year; use at most 365d
               revisionHistoryLimit:
-                description: Number of finished attempts to keep in the status.
+                description: Number of finished attempts to keep in the status. The last two promotions
+                  always stay.
                 type: integer
                 default: 10
                 maximum: 50

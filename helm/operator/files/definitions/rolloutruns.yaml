@@ -451,7 +451,7 @@ spec:
                 type: string
                 maxLength: 128
               pages:
-                description: Earlier journal pages, oldest first. A long record drops its oldest pages.
+                description: Earlier journal pages, oldest first. A long record drops some of them.
                 type: array
                 items:
                   description: An earlier part of the journal, stored in the RolloutRun `NAME-ATTEMPT-page-NUMBER`.

@@ -156,9 +156,7 @@ class Clearances:
             clearance=desired,
             settings=chosen,
             findings=last.findings,
-            barred=tuple(_list_barred(assessor, settings, status))
-            if chosen and "fallback" in chosen
-            else (),
+            barred=tuple(_list_barred(assessor, settings, status)),
             status=build_governance_status(desired).model_copy(update=remembered),
             conditions=(
                 build_approved_condition(
@@ -259,7 +257,7 @@ def _find_wait_start(
 
 
 def _list_barred(assessor: Assessor, settings: ApprovedSettings, status: Status) -> Iterator[str]:
-    """Yield the revisions that must not be a standby. One that is loaded stays unless refused."""
+    """Yield the former stables that must not start. One that is loaded stays unless refused."""
     former = (status.stable, status.previous, status.standby, *status.promoted)
     for revision in dict.fromkeys(filter(None, former)):
         clearance = assessor.assess_served(revision.digest, settings.list_policy_digests(revision))

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -107,11 +108,19 @@ def restore_state(cluster: KubernetesApi, body: Object) -> RestoredState:
     status = parse_status(body)
     if not (status.evidence_revision or status.follow_up) or status.attempt == 0:
         return RestoredState(status=status)
-    run = cluster.get(ROLLOUT_RUN, namespace_of(body), run_name(name_of(body), status.attempt))
-    text = (run or {}).get("status", {}).get("checkpoint") or "{}"
+    text = _read_checkpoint(cluster, body, status.attempt)
+    if text == "{}" and status.scoring and not status.is_following:  # this attempt has just begun
+        with suppress(StatusFormatError):
+            earlier = load_checkpoint(status, _read_checkpoint(cluster, body, status.attempt - 1))
+            return RestoredState(status=replace(status, follow_up=earlier.follow_up))
     revision = status.evidence_revision
     spec = _parse_spec(text, revision.name) if revision else None
     return RestoredState(status=load_checkpoint(status, text), spec=spec)
+
+
+def _read_checkpoint(cluster: KubernetesApi, body: Object, attempt: int) -> str:
+    run = cluster.get(ROLLOUT_RUN, namespace_of(body), run_name(name_of(body), attempt))
+    return (run or {}).get("status", {}).get("checkpoint") or "{}"
 
 
 def _parse_spec(text: str, revision: str) -> Spec | None:

@@ -73,20 +73,16 @@ def _list_unreported(status: Status, known: RegistryStatus) -> Iterator[Attempt]
     An Undo after the bake promotes the previous revision, so the replaced one is added as Undone.
     """
     reported = known.reported_attempt, known.reported_outcome
-    promoted: list[Revision] = []
+    replaced: Revision | None = None
     for attempt in status.history:
         is_promoted = attempt.outcome is Outcome.PROMOTED
         if attempt.number >= reported[0] and (attempt.number, attempt.outcome.value) != reported:
-            if (
-                is_promoted
-                and attempt.revision in promoted
-                and promoted[-1].name in status.rejected
-            ):
-                cause = f"Undo returned to {attempt.revision.name}"
-                yield replace(attempt, revision=promoted[-1], outcome=Outcome.UNDONE, cause=cause)
+            if is_promoted and replaced and replaced.name in status.rejected:
+                cause = f"rejected after its promotion, and replaced by {attempt.revision.name}"
+                yield replace(attempt, revision=replaced, outcome=Outcome.UNDONE, cause=cause)
             yield attempt
         if is_promoted:
-            promoted.append(attempt.revision)
+            replaced = attempt.revision
 
 
 def _find_version(revision: Revision | None, known: RegistryStatus) -> RegisteredModel | None:

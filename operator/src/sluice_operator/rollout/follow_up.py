@@ -49,21 +49,30 @@ def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp |
     )
 
 
-def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
-    """Return the follow-up with its own copy of the gates, which the next attempt will reset."""
+def detach_follow_up(spec: Spec, status: Status, rules: int) -> FollowUp | None:
+    """Return the follow-up with its own copy of the gates, which the next attempt will reset.
+
+    They keep their limits, because those of the next release must not undo this one.
+    """
     if status.follow_up is None or not status.is_following:
         return status.follow_up
     queries = {one.gate: one for one in build_queries(spec, status) if one.tally}
+    states = {gate: get_gate_state(gate, status) for gate in find_enforced_gates(spec)}
+    if rules >= PROOF_RULES:
+        known = ((gate, status.gates.get(gate.name)) for gate in states)
+        states = {
+            gate: old for gate, old in known if old and old.test.kind == states[gate].test.kind
+        }
     gates = {
         gate.name: FollowedGate(
             query=replace(queries[gate.name], gate=_PREFIX + gate.name, cursor="", tagged=()),
-            state=_drop_unused_backtest(get_gate_state(gate, status)),
+            state=_drop_unused_backtest(state),
             ignored=(
                 *(one for one in Concern if status.has_accepted(gate.name, one)),
                 *(() if needs_proof(spec, gate) else (Concern.WITHDRAWN,)),
             ),
         )
-        for gate in find_enforced_gates(spec)
+        for gate, state in states.items()
         if gate.name in queries
     }
     counted = {name for name, state in status.gates.items() if state.evidence.paired}
@@ -211,6 +220,8 @@ def _format_overturned(status: Status, found: str, seen: Observation) -> Message
 
 def _has_gates(spec: Spec, status: Status) -> bool:
     """Return whether any gate can still count. Built-in gates return with the objective."""
+    if status.scoring and status.scoring.gates:
+        return True
     if status.follow_up and not status.is_following:
         return bool(status.follow_up.gates)
     return status.objective is None or any(map(can_tally, spec.gates))

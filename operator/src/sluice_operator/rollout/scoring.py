@@ -28,6 +28,7 @@ from sluice_judge.verdict import summarize
 from sluice_operator.rollout.doubts import BOTH, is_confirmation
 from sluice_operator.rollout.gates import find_enforced_gates
 from sluice_operator.rollout.queries import build_queries, get_objective
+from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import FollowedGate, GateState, Scoring, Status
 
 PERIOD = timedelta(days=YEAR_DAYS)
@@ -84,12 +85,18 @@ def update_scoring(spec: Spec, status: Status, seen: Observation) -> Status:
     return follow_spec(spec, set_scoring(status, updated))
 
 
+def names_next_model(spec: Spec, status: Status) -> bool:
+    """Return whether the spec's gates are meant for another model than the promoted one."""
+    return status.is_following and build_revision(status.deployment, spec) != status.stable
+
+
 def follow_spec(spec: Spec, status: Status) -> Status:
-    """Use the spec's gates until the next attempt. An edited gate counts all pairs again."""
+    """Use the spec's gates until it names another model. An edited gate counts all pairs again."""
     if (scoring := status.scoring) is None or not status.is_following:
         return status
     known = scoring.gates
-    if known and status.objective is None:  # the built-in gates are unknown
+    # Without an objective, the built-in gates are unknown.
+    if known and (status.objective is None or names_next_model(spec, status)):
         return status
     queries = {one.gate: one for one in build_queries(spec, status, {}) if one.tally}
     counted = (one.state.evidence.paired for one in known.values())

@@ -8,6 +8,7 @@ from sluice_core.api.metric import BURST_METRICS, TALLY_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric, Spec
 from sluice_core.message import Message
 from sluice_core.phase import Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Cohort, Event, Observation, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.pairs.table import count_missed_by_stable
@@ -32,7 +33,7 @@ from sluice_operator.rollout.sample_ratio import (
     count_expected,
     find_steady_since,
 )
-from sluice_operator.rollout.scoring import update_scoring
+from sluice_operator.rollout.scoring import names_next_model, update_scoring
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
 from sluice_operator.rollout.servers import find_retired_url
 from sluice_operator.rollout.shared_outage import is_outage_shared
@@ -91,7 +92,7 @@ def update_status(spec: Spec, status: Status, seen: Observation) -> RuleResult:
 def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -> Status:
     """Add a window to its gate, or drop it if the gate no longer exists."""
     gate = next((gate for gate in spec.gates if gate.name == window.gate), None)
-    if gate is None:
+    if gate is None or (window.tally and _is_for_next_model(spec, gate, status, seen)):
         return status
     state = get_gate_state(gate, status)
     window = apply_weight(status, state, window, seen)
@@ -135,6 +136,12 @@ def _add_window(spec: Spec, status: Status, window: Window, seen: Observation) -
         doubt = doubt or doubt_unweighted(spec, status, gate, state, seen.rules)
         state = replace(state, doubt=doubt)
     return replace(status, gates={**status.gates, gate.name: state})
+
+
+def _is_for_next_model(spec: Spec, gate: Gate, status: Status, seen: Observation) -> bool:
+    """Return whether a gate was added or edited together with the model, after a promotion."""
+    is_next = seen.rules >= PROOF_RULES and names_next_model(spec, status)
+    return is_next and get_gate_state(gate, status) is not status.gates.get(gate.name)
 
 
 def _compares_unlike_models(spec: Spec, gate: Gate, seen: Observation) -> bool:

@@ -137,3 +137,17 @@ def test_no_version_starts_while_its_outcomes_cannot_be_read(laptop):
     assert "does not respond" in laptop.home.rollouts.find(NAME)["status"]["message"]
     laptop.registry.is_down = False
     assert laptop.run(2).loaded == [uri("1"), uri("3")]
+
+
+@pytest.mark.parametrize("model", [NAMES[0], NAMES[2]])
+def test_an_undone_model_waits_for_a_retry_although_later_attempts_filled_the_history(
+    laptop, model
+):
+    limit = {"revisionHistoryLimit": 3}
+    laptop.apply({"uri": uri("2"), "digest": DIGEST}, **IMMEDIATE).until(Phase.HEALTHY)
+    for version in "345":
+        laptop.world.behaviours[uri(version)] = Behaviour(broken="a module is missing")
+        laptop.apply({"uri": uri(version)}, **limit).until(Phase.ROLLED_BACK)
+    laptop.home.ask(NAME, ActionVerb.UNDO, laptop.status.stable.name, "")
+    assert laptop.run(8).loaded == [uri("1")]
+    assert laptop.recreate().apply(model).loaded == []

@@ -303,7 +303,7 @@ def test_the_follow_up_resumes_if_the_bake_restores_its_model():
 def test_a_follow_up_that_loses_its_evidence_ends_with_a_warning():
     rollout, _ = start_next_attempt()
     status = rollout.submit(delay(binary(), ALL)).status
-    rollout.memory.status = replace(status, follow_up=replace(status.follow_up, gates={}))
+    rollout.memory.status = replace(status, follow_up=status.follow_up.with_gates_of(None))
     assert rollout.wait(1).wait(1).reasons.count("VerdictUnfollowed") == 1
     assert rollout.status.follow_up is None
 

@@ -1,6 +1,7 @@
 """Harm that is proven after the bake restores the previous model, or the status says why not."""
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 from sluice_core.api.compatibility import Compatibility
@@ -176,3 +177,31 @@ def test_harm_during_a_ledger_outage_is_undone_once_the_ledger_is_back():
     rollout.logs[harmful.name] = log
     rollout.wait(60)
     assert list_stables(rollout) == [old, harmful, old]
+
+
+def name_model(rollout, **model):
+    model = rollout.spec.model.model_copy(update=model)
+    rollout.spec = rollout.spec.model_copy(update={"model": model})
+    return rollout.wait(0)
+
+
+def test_a_model_that_is_revoked_while_it_loads_is_not_restored():
+    rollout, old, harmful = promote_harmful(scoring={"period": "0s"})
+    rollout.world.behaviours[old.uri] = Behaviour(startup=timedelta(minutes=1))
+    assert rollout.wait(20 * DAY).status.is_undoing_harm
+    rollout.barred = (old.name,)
+    assert_kept(rollout.wait(60), harmful, "GovernancePolicy")
+
+
+def test_an_undone_package_does_not_return_as_the_candidate_that_the_undo_withdrew():
+    rollout, old, _ = promote_harmful()
+    assert name_model(rollout, requirements=("numpy",)).status.candidate
+    status = rollout.wait(20 * DAY).wait(1).status
+    assert (status.phase, status.routing.revisions) == ("RolledBack", (old,))
+
+
+def test_a_model_that_is_accepted_after_a_failed_undo_is_no_longer_rejected():
+    rollout, old, harmful = promote_harmful()
+    rollout.world.behaviours[old.uri] = Behaviour(broken="the package is gone")
+    rollout.wait(20 * DAY).wait(60).act(ActionVerb.ACCEPT)
+    assert harmful.name not in rollout.status.rejected

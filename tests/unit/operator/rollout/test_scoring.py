@@ -8,8 +8,20 @@ from sluice_core.api.v1alpha1 import Rollback
 from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import ActionVerb
 from sluice_operator.rollout.decide import decide
+from sluice_operator.simulation import shadow
 from sluice_operator.simulation.behaviour import Behaviour
-from support.rollout.pairs import ACCURACY, CLASSIFY, DAY, HOUR, Rollout, binary, build_pairs, delay
+from support.rollout.pairs import (
+    ACCURACY,
+    CLASSIFY,
+    DAY,
+    HOUR,
+    Rollout,
+    binary,
+    build_pairs,
+    delay,
+    shadow_policy,
+)
+from support.rollout.specs import spec
 
 SHADOW_ROWS, WEEK = 4_000, 7 * DAY
 
@@ -140,3 +152,22 @@ def test_an_idle_deployment_saves_its_evidence_rarely():
     for _ in range(48):
         rollout.wait(HOUR)
     assert sum(one.before != one.decision.status for one in rollout.passes[start:]) == 2
+
+
+@pytest.mark.parametrize(
+    "policy",
+    [
+        {"strategy": {"type": "Immediate"}, "gates": [], "rollback": {"bake": "0s"}},
+        shadow_policy(ACCURACY | {"margin": "0.002", "tolerance": "0.001"}),
+    ],
+    ids=["no gates", "stricter gate"],
+)
+def test_the_gates_of_the_next_release_do_not_judge_the_last_promotion(policy, monkeypatch):
+    rollout, old, new = promote([0.01] * 3)
+    test = serve(rollout, 3).scoring.gates["quality"].state.test
+    monkeypatch.setattr(shadow, "_READY_AT_ONCE", Behaviour(broken="out of memory"))
+    rollout.spec = spec(model={"uri": "sim://broken"}, **policy)
+    status = rollout.wait(1).wait(60).wait(60).status
+    assert (status.phase, status.stable, status.standby) == ("RolledBack", new, old)
+    assert status.scoring.gates["quality"].state.test == test
+    assert all(one.state.test.margin != 0.002 for one in status.follow_up.gates.values())

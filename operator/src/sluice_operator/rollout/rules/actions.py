@@ -200,6 +200,9 @@ def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
         concerns, found = find_contradictions(spec, status)
         after = accept_concerns(status, concerns) if status.is_following else status
         after = replace(after, follow_up=None)
+        if seen.rules >= PROOF_RULES:  # an undo that has failed has left stable rejected
+            others = tuple(name for name in after.rejected if name != action.revision)
+            after = replace(after, rejected=others)
     elif not _targets_candidate(status, action):
         return None
     elif concerns := find_findings(spec, status) or find_concerns(spec, status):

@@ -213,7 +213,7 @@ def start_attempt(spec: Spec, status: Status, candidate: Revision, seen: Observa
         accepted=(),
         waivers=(),
         objective=None,
-        follow_up=detach_follow_up(spec, status),
+        follow_up=detach_follow_up(spec, status, seen.rules),
         previous_follow_up=None,
         gates=create_gate_states(spec),
         blind_since=None,

@@ -11,6 +11,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.clearance import Clearance, Effect, Requirement
 from sluice_core.message import Message, get_code
 from sluice_core.phase import Outcome, Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import DesiredTraffic, Event, Observation, Revision, Routes
 
 from sluice_operator.rollout.revision import build_revision, use_baseline
@@ -85,9 +86,11 @@ def find_permitted_traffic(spec: Spec, status: Status, seen: Observation) -> Des
 def keep_rollback_targets(before: Status, after: Status, seen: Observation) -> Status:
     """Keep the promotions of the last two stable revisions in a full history.
 
-    Under a policy, they are the record of how the serving model and its undo target were released.
+    They record how the serving model and its undo target were released, and which package an undo
+    has rejected.
     """
-    if seen.clearance is None or not after.history or after.history[-1] in before.history:
+    is_due = seen.clearance is not None or (after.undo_target and seen.rules >= PROOF_RULES)
+    if not (is_due and after.history) or after.history[-1] in before.history:
         return after
     attempts = (*before.history, after.history[-1])
     latest = {one.revision: one.number for one in attempts if one.outcome is Outcome.PROMOTED}

@@ -41,9 +41,13 @@ def undo_on_late_harm(spec: Spec, status: Status, seen: Observation) -> RuleResu
 
 
 def reject_incompatible_undo(spec: Spec, status: Status, seen: Observation) -> RuleResult | None:
-    """An automatic undo ends if the previous model would break the clients of the stable one."""
-    comparison = seen.comparison
-    if not (status.is_undoing_harm and status.phase is Phase.PREPARING and comparison):
+    """An automatic undo ends if the previous model would break clients, or loses its clearance."""
+    if not (status.is_undoing_harm and status.phase is Phase.PREPARING and status.candidate):
+        return None
+    if status.candidate.name in seen.barred:
+        text = f"The GovernancePolicy no longer permits {status.candidate.name}"
+        return start_rollback(status, seen.now, Outcome.WITHDRAWN, Message("NotCleared", text))
+    if (comparison := seen.comparison) is None:
         return None
     if comparison.is_pending and seen.now - (status.since or seen.now) < spec.progress_deadline:
         text = f"Waiting to check compatibility: {comparison.unknown}"

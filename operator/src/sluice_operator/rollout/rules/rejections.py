@@ -5,6 +5,7 @@ from dataclasses import replace
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.message import Message, get_code
 from sluice_core.model_name import REGISTRY_PREFIX
+from sluice_core.phase import Outcome
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Observation, Revision
 
@@ -15,6 +16,7 @@ from sluice_operator.rollout.status import Attempt, Status
 
 VERSION_REJECTED = "VersionRejected"
 LOAD_FAILURES = frozenset({"CandidateFailed", "CandidateNotReady"})
+_UNJUDGED = frozenset({Outcome.WITHDRAWN, Outcome.SUPERSEDED, Outcome.REVERTED})
 
 
 def adopt_rejection(spec: Spec, status: Status, seen: Observation) -> RuleResult:
@@ -68,8 +70,9 @@ def _is_new(status: Status, wanted: Revision) -> bool:
 
 
 def _find_attempt(status: Status, wanted: Revision) -> Attempt | None:
-    same = (one for one in reversed(status.history) if is_same_package(one.revision, wanted))
-    return next(same, None)
+    """Return the latest attempt with this package, preferring one that has judged it."""
+    same = [one for one in reversed(status.history) if is_same_package(one.revision, wanted)]
+    return min(same, key=lambda one: one.outcome in _UNJUDGED, default=None)
 
 
 def is_same_package(one: Revision, other: Revision) -> bool:

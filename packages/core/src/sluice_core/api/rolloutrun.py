@@ -258,7 +258,7 @@ class RunStatus(StatusModel):
     journal_end: Word = ""
     """Hashes of the journal's last line, which reveal duplicates and truncation."""
     pages: tuple[JournalPage, ...] = Field(default=(), max_length=64)
-    """Earlier journal pages, oldest first. A long record drops its oldest pages."""
+    """Earlier journal pages, oldest first. A long record drops some of them."""
     promotion: PromotionRecord | None = None
     """Present if the candidate was promoted."""
     statement: Annotated[str, Field(max_length=32_768)] | None = None

@@ -501,7 +501,7 @@ class Spec(ApiModel):
     no_data_limit: Annotated[Duration, Field(ge=timedelta(seconds=10))] = timedelta(minutes=5)
     """Time without data after which a gate's `onNoData` applies."""
     revision_history_limit: Annotated[int, Field(ge=1, le=50)] = 10
-    """Number of finished attempts to keep in the status."""
+    """Number of finished attempts to keep in the status. The last two promotions always stay."""
 
     @property
     def is_external(self) -> bool:
