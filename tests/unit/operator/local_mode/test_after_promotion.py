@@ -1,5 +1,6 @@
 """The time after a promotion, with the controller's policy, restarts and record."""
 
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import groupby
@@ -14,7 +15,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import ModelComparison
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller import journal, recorder
-from sluice_operator.local_mode import controller
+from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.pair_log import SimulatedPairLog
@@ -126,11 +127,18 @@ def test_an_undo_moves_the_traffic_once_if_the_controller_restarts_before_every_
     tmp_path, monkeypatch
 ):
     laptop, served, phases = promote(tmp_path, 0.4), [], set()
-    monkeypatch.setattr(controller, "MAX_PASSES", 1)
+    reconcile = Controller._reconcile
+
+    def crash_after_one_pass(self, key):
+        reconcile(self, key)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(Controller, "_reconcile", crash_after_one_pass)
     for span in (timedelta(days=10), *[TICK] * 20, timedelta(days=1), TICK):
         laptop.pass_time(span)
         laptop.restart()
-        laptop.look()
+        with suppress(KeyboardInterrupt):
+            laptop.look()
         served.append(laptop.world.routes.weights)
         phases.add(laptop.status.phase)
     status = laptop.status
