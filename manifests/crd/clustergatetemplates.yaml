@@ -388,7 +388,8 @@ spec:
                     holdOnSuspicion:
                       description: 'Whether analysis steps and timed pauses wait while the gate suspects
                         harm: its e-value has exceeded 10, and is still above 2. Default: true for the
-                        metrics of `by`, false for others.'
+                        metrics of `by`, and for ErrorRate unless the last analysis or pause waits for
+                        such a gate. False for others.'
                       type: boolean
                     onHarm:
                       description: 'Action when the gate proves harm. Default: Rollback.'

@@ -8,7 +8,7 @@ objective's weights and the gates of `default_quality`.
 from collections.abc import Collection, Iterator
 from math import floor
 
-from sluice_core.api.default_gates import FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.default_gates import ERRORS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.metric import WEIGHTED_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, Step, StrategyType
@@ -34,6 +34,8 @@ RESERVED_ALPHA = 3 * ALPHA
 _REJECTIONS = Gate(
     name="rejections", metric=Metric.REJECTION_RATE, margin=0.04, tolerance=0.02, alpha=ALPHA
 )
+_ERRORS = ERRORS.model_copy(update={"alpha": ALPHA / 2})
+"""It takes half of the alpha of the guardrail on rejections."""
 _SKEW = Gate(name="skew", metric=Metric.FEATURE_SKEW, alpha=0.001)
 _QUALITY_ALPHA_WITH_SKEW = 0.0015
 """The two quality guardrails give up the alpha of the skew guardrail."""
@@ -64,6 +66,7 @@ def add_builtin_gates(
     names = {gate.name for gate in spec.gates}
     listed = _list_gates(spec, list_quality_guardrails(spec, task, objective, status))
     listed = _add_skew_gate(spec, listed) if has_views else listed
+    listed = _add_error_gate(spec, listed)
     wanted = [rename_gate(gate, names) for gate in listed if gate.metric in metrics]
     if status is not None and _would_lose_evidence(spec, status, wanted):
         return spec
@@ -154,6 +157,17 @@ def _add_skew_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
     for one in others:
         yield one if one is _REJECTIONS or one.on_harm else one.model_copy(update=lowered)
     yield _SKEW
+
+
+def _add_error_gate(spec: Spec, others: Iterator[Gate]) -> Iterator[Gate]:
+    """Failed requests have no prediction, so no other guardrail would see them."""
+    is_exempt = spec.strategy.ungated or spec.is_external
+    if is_exempt or any(gate.metric is Metric.ERROR_RATE for gate in spec.gates):
+        yield from others
+        return
+    yield _ERRORS
+    for one in others:
+        yield one.model_copy(update={"alpha": ALPHA / 2}) if one is _REJECTIONS else one
 
 
 def _reserve_alpha(gates: tuple[Gate, ...]) -> tuple[Gate, ...]:

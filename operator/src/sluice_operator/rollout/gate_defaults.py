@@ -6,7 +6,7 @@ these fields, and replay with the tests that decided them.
 
 from collections.abc import Callable, Collection
 
-from sluice_core.api.v1alpha1 import Gate, Spec
+from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_judge.gates import build_hypotheses, can_count_days, can_tally, fill_gate
 
 from sluice_operator.rollout.status import Status
@@ -21,7 +21,24 @@ def fill_gate_defaults(spec: Spec, metrics: Collection[str], status: Status | No
         fill_gate(gate) if gate.metric in metrics and not _has_begun(gate, status) else gate
         for gate in _share(_share(spec.gates, "labels", can_tally), "min_days", can_count_days)
     )
+    if Metric.ERROR_RATE in metrics and not _ends_with_proof_on_errors(spec):
+        gates = tuple(map(_hold_on_errors, gates))
     return spec if gates == spec.gates else spec.model_copy(update={"gates": gates})
+
+
+def _ends_with_proof_on_errors(spec: Spec) -> bool:
+    """Return whether the last step that waits needs a Safe verdict on errors.
+
+    Only other steps wait for a suspicion, because two stray errors at a low weight can raise one.
+    """
+    last = next((one for one in reversed(spec.strategy.plan) if one.analysis or one.pause), None)
+    awaited = last.analysis.gates if last and last.analysis else ()
+    return any(one.metric is Metric.ERROR_RATE and one.name in awaited for one in spec.gates)
+
+
+def _hold_on_errors(gate: Gate) -> Gate:
+    is_open = gate.metric is Metric.ERROR_RATE and gate.hold_on_suspicion is None
+    return gate.model_copy(update={"hold_on_suspicion": True}) if is_open else gate
 
 
 def _share(

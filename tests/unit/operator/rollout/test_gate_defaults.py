@@ -35,7 +35,8 @@ def test_a_gate_that_counted_before_an_upgrade_keeps_its_evidence():
     assert fill_gate_defaults(OWN, ALL, fresh) == FILLED
     seen = sight(window("errors", candidate=100))
     old, new = (update_status(one, fresh, seen).status for one in (OWN, FILLED))
-    assert fill_gate_defaults(OWN, ALL, old).gate("errors") == OWN.gate("errors")
+    held = OWN.gate("errors").model_copy(update={"hold_on_suspicion": True})  # the same test
+    assert fill_gate_defaults(OWN, ALL, old).gate("errors") == held
     assert fill_gate_defaults(OWN, ALL, new) == FILLED
 
 

@@ -4,12 +4,17 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from sluice_core.api.default_gates import sum_guardrail_alpha
+from sluice_core.api.metric import Metric
 from sluice_core.phase import Phase
-from sluice_core.types import Action, ActionVerb, Verdict
+from sluice_core.types import Action, ActionVerb, Arm, Verdict, Window
 from sluice_judge.gates import fill_gate
+from sluice_judge.update import update
 from sluice_operator.controller.gate_progress import add_waits
 from sluice_operator.controller.status import gate_to_dict
+from sluice_operator.rollout.builtin_gates import ALPHA, add_builtin_gates
 from sluice_operator.rollout.decide import decide
+from sluice_operator.rollout.gate_defaults import fill_gate_defaults
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.reconcile import DesiredState
 from sluice_operator.rollout.status import PauseReason, Status
@@ -73,10 +78,30 @@ def test_other_gates_hold_no_step(step, fields, e_harm):
     assert settle(plan, build_status(plan, e_harm)).weight == 50
 
 
-def test_a_gate_on_errors_holds_only_if_it_is_asked_to():
+def test_a_gate_on_errors_holds_if_it_is_asked_to():
     assert [gate.hold_on_suspicion for gate in build_spec().gates] == [None, True]
     plan = build_spec(metric="ErrorRate", labels=None, holdOnSuspicion=True)
     assert settle(plan, build_status(plan)).weight == 10
+
+
+@pytest.mark.parametrize(
+    "gates",
+    [[], [ERRORS]],
+    ids=["no gate on errors", "not awaited"],
+)
+def test_own_steps_wait_while_errors_suggest_harm(gates):
+    steps = [{"setWeight": 50}, {"analysis": {"gates": ["quality"]}}, {"setWeight": 100}]
+    own = spec(gates=[QUALITY, *gates], strategy={"type": "Canary", "steps": steps})
+    plan = fill_gate_defaults(add_builtin_gates(own, "", set(Metric)), set(Metric))
+    current = status(step=1, weight=50, gates=create_gate_states(plan))
+    counts = Window(
+        gate="errors", cursor="1", stable=Arm(total=625, bad=0), candidate=Arm(total=625, bad=70)
+    )
+    evidence = update(current.gates["errors"].test, current.gates["errors"].evidence, counts)
+    current = set_evidence(current, "errors", e_harm=evidence.e_harm, e_harm_max=evidence.e_harm)
+
+    assert settle(plan, set_evidence(current, verdict=Verdict.SAFE)).weight == 50
+    assert sum_guardrail_alpha(plan.gates[len(own.gates) :]) <= ALPHA
 
 
 def test_a_recorded_spec_without_the_field_decides_as_before():

@@ -252,7 +252,8 @@ class Gate(ApiModel):
     FeatureSkew."""
     hold_on_suspicion: bool | None = None
     """Whether analysis steps and timed pauses wait while the gate suspects harm: its e-value has
-    exceeded 10, and is still above 2. Default: true for the metrics of `by`, false for others."""
+    exceeded 10, and is still above 2. Default: true for the metrics of `by`, and for ErrorRate
+    unless the last analysis or pause waits for such a gate. False for others."""
     on_harm: OnHarm | None = None
     """Action when the gate proves harm. Default: Rollback."""
     on_no_data: OnNoData = OnNoData.HOLD
