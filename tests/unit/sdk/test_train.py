@@ -93,7 +93,7 @@ def test_a_rejected_model_raises_and_has_no_version(first, client):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"target": "benign"}, "did you mean 'Benign'"),
+        ({"target": "Bening"}, "did you mean 'Benign'"),
         ({"name": "My Model"}, "not a valid model name"),
         ({"params": {"max_itr": 5}}, r"^estimator\.parameters\.max_itr: .*max_iter"),
         ({"config": {"tagret": "x"}}, "^tagret: .*did you mean"),
