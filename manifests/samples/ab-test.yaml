@@ -8,11 +8,13 @@ spec:
   strategy:
     type: ABTest
     # Run for at least an hour, so that one quiet minute cannot decide the result, and for at most three days.
-    experiment: {weight: 50, primaryGate: fast, minDuration: 1h, duration: 72h}
+    experiment: {weight: 50, primaryGate: quality, minDuration: 1h, duration: 72h}
   gates:
-  # The primary gate: fewer than 2% of the candidate's responses take longer than 250 ms.
+  # The primary gate rules out that the candidate makes 1.2 times as many incorrect predictions. Set `maturity` to the
+  # time within which labels arrive.
+  - {name: quality, metric: Accuracy, comparison: Relative, role: Objective, margin: "1.2", labels: {maturity: 5m}}
+  # A guardrail: roll back if over 2% of the candidate's responses take longer than 250 ms.
   - name: fast
-    role: Objective
     metric: LatencyExceedance
     comparison: Absolute
     threshold: 250ms

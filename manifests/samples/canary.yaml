@@ -14,8 +14,12 @@ spec:
     - setWeight: 25
     - analysis: {gates: [slo], minDuration: 5m, maxDuration: 1h, onInconclusive: Pause}
     - setWeight: 50
-    - analysis: {gates: [slo], minDuration: 10m, maxDuration: 1h, onInconclusive: Pause}
+    # Without a shadow, clients get the candidate's predictions before their quality is proven.
+    - analysis: {gates: [slo, quality], minDuration: 10m, maxDuration: 168h, onInconclusive: Pause}
   gates:
+  # Rule out that the candidate makes 1.2 times as many incorrect predictions. This needs labels. Set `maturity` to
+  # the time within which they arrive.
+  - {name: quality, metric: Accuracy, comparison: Relative, role: Objective, margin: "1.2", labels: {maturity: 5m}}
   # Checked throughout the rollout: at most twice the stable revision's error rate in the same period.
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "2"}
   # The steps wait for proof that the error rate is below 2%. Unlike a ratio, an absolute limit can be proven safe even

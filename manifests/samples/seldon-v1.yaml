@@ -7,13 +7,8 @@ spec:
   backend: {type: SeldonV1, ingress: Istio}
   # The Secret contains the bucket's credentials, and must be in the same namespace.
   model: {uri: s3://models/churn/12, replicas: 2, secretName: models-bucket}
-  strategy:
-    type: Canary
-    steps:
-    - setWeight: 10
-    - analysis: {gates: [slo], minDuration: 5m, maxDuration: 1h}
-    - setWeight: 50
-    - analysis: {gates: [slo], minDuration: 5m, maxDuration: 1h}
+  # The default steps wait for a verdict on quality, and for `slo` at each weight from 5%.
+  strategy: {type: Canary}
   gates:
   - {name: errors, metric: ErrorRate, comparison: Relative, margin: "2"}
   - {name: slo, metric: ErrorRate, comparison: Absolute, margin: "0.02"}

@@ -17,11 +17,6 @@ spec:
   gates:
   # This model's clients retry failed requests, so the template's 2% would be too strict.
   - {name: slo, metric: ErrorRate, comparison: Absolute, role: Objective, margin: "0.05"}
-  strategy:
-    type: Canary
-    steps:
-    - setWeight: 10
-    - analysis: {gates: [slo], minDuration: 5m, maxDuration: 4h}
-    - setWeight: 50
-    - analysis: {gates: [slo], minDuration: 10m, maxDuration: 4h}
+  # The default steps wait for a verdict on quality, and for `slo` at each weight from 5%.
+  strategy: {type: Canary}
   rollback: {bake: 1h}

@@ -8,11 +8,15 @@ from pathlib import Path
 from typing import Self
 
 import pytest
+from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.gate_templates import resolve_spec
 from sluice_core.api.load import load_documents
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.phase import IDLE_PHASES, Outcome
 from sluice_core.types import Action, ActionVerb
+from sluice_operator.rollout.concerns import needs_proof
+from sluice_operator.rollout.default_quality import require_quality
+from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.reconcile import DesiredState
 from sluice_operator.rollout.status import Attempt, Status
 from sluice_operator.simulation.behaviour import Behaviour
@@ -22,6 +26,8 @@ from support.messages import assert_message
 
 FOLDER = Path(__file__).parents[3] / "manifests" / "samples"
 SAMPLES = sorted(path.stem for path in FOLDER.glob("*.yaml"))
+LIKE_DEFAULTS = ("seldon-v1", "templates")
+"""These have the steps of `defaults`. test_seldon_samples.py promotes a candidate with each."""
 BEFORE = "models:/before/1"
 GOOD = Behaviour(better=0.04, worse=0.02)
 FAILING = Behaviour(error_rate=0.2)
@@ -42,13 +48,13 @@ FAILS = {
     "ab-test": End(outcome=Outcome.ROLLED_BACK, peak_weight=50, by_gate="errors"),
     "blue-green": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="alive"),
     "canary": End(outcome=Outcome.ROLLED_BACK, peak_weight=5, by_gate="errors"),
-    "defaults": End(outcome=Outcome.ROLLED_BACK, peak_weight=1, by_gate="errors"),
+    "defaults": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="slo"),
     "immediate": End(outcome=Outcome.UNDONE, peak_weight=100, by_gate="slo"),
-    "manual-approval": End(outcome=Outcome.ROLLED_BACK, peak_weight=10, by_gate="errors"),
-    "seldon-v1": End(outcome=Outcome.ROLLED_BACK, peak_weight=10, by_gate="errors"),
+    "manual-approval": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="errors"),
+    "seldon-v1": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="errors"),
     "shadow": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="alive"),
     "shadow-then-canary": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="errors"),
-    "templates": End(outcome=Outcome.ROLLED_BACK, peak_weight=10, by_gate="errors"),
+    "templates": End(outcome=Outcome.ROLLED_BACK, peak_weight=0, by_gate="slo"),
 }
 IS_SLOW = {
     "ab-test": End(outcome=Outcome.ROLLED_BACK, peak_weight=50, by_gate="fast"),
@@ -72,7 +78,7 @@ class Play:
     def of(cls, sample: str, candidate: Behaviour) -> Self:
         found = load_documents(FOLDER / f"{sample}.yaml")
         (written,) = found.deployments
-        whole = resolve_spec(written.spec, found.gates)
+        whole = require_quality(apply_defaults(resolve_spec(written.spec, found.gates)))
         wanted = written.model_copy(update={"spec": whole})
         world = World(behaviours={wanted.spec.model.uri: candidate})
         play = cls(wanted=wanted, world=world, status=Status(deployment=wanted.metadata.name))
@@ -121,9 +127,15 @@ def test_the_documented_samples_exist() -> None:
     assert sorted(FAILS) == SAMPLES
 
 
+@pytest.mark.parametrize("sample", [name for name in SAMPLES if name != "immediate"])
+def test_a_sample_waits_for_a_verdict_on_quality(sample: str) -> None:
+    spec = Play.of(sample, GOOD).wanted.spec
+    assert any(needs_proof(spec, gate) for gate in find_quality_gates(spec))
+
+
 @pytest.mark.slow
 @pytest.mark.smoke
-@pytest.mark.parametrize("sample", [name for name in SAMPLES if name != "manual-approval"])
+@pytest.mark.parametrize("sample", sorted({*SAMPLES} - {"manual-approval", *LIKE_DEFAULTS}))
 def test_a_good_candidate_is_promoted(sample: str) -> None:
     assert Play.of(sample, GOOD).promoted()
 

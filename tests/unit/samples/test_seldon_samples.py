@@ -39,7 +39,7 @@ TRIALS = {
     "canary": Trial(bad=BAD, gates=("errors", "slo"), peak=5),
     "shadow": Trial(bad=WRONG, gates=("no-worse",), peak=0),
     "blue-green": Trial(bad=BAD, gates=("alive",), peak=0),
-    "manual-approval": Trial(bad=BAD, gates=("errors", "slo"), peak=10),
+    "manual-approval": Trial(bad=BAD, gates=("errors", "slo"), peak=0),
     "seldon-v1": Trial(bad=BAD, gates=("errors", "slo"), peak=10),
     "templates": Trial(bad=BAD, gates=("errors", "slo"), peak=10),
 }
