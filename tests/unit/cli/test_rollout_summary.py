@@ -155,6 +155,26 @@ def test_a_trade_off_leads_to_its_figures_instead_of_its_acceptance(body):
     assert render(body).endswith("  sluice rollout get --verbose churn")
 
 
+def test_a_retry_without_a_stable_model_is_not_recommended_as_a_test(laptop):
+    body = laptop.home.rollouts.find(NAME)
+    set_condition(body, "Stalled", "True", "VersionRejected", "models:/risk/2 was rolled back")
+    assert "without any test" not in render(body, width=300)
+    del body["status"]["stable"]
+    body["status"]["phase"] = "Pending"
+    action = render(body, width=300).partition("Next:")[2]
+    assert "last good model" in action
+    assert "all traffic without any test" in action
+
+
+@pytest.mark.parametrize(
+    ("concern", "is_offered"), [("Suspected", True), ("CumulativeLoss", False)]
+)
+def test_a_review_is_offered_only_if_it_can_end_a_finding(concern, is_offered):
+    gate = {"name": "quality", "metric": "Accuracy", "verdict": "Inconclusive", "concern": concern}
+    gate["review"] = {"rows": "Disagreements", "remaining": 700}
+    assert ("or review" in describe_gate(gate).text) is is_offered
+
+
 def test_limited_scaling_is_shown(body):
     assert "scaling" not in render(body)
     set_condition(body, "ScalingLimited", "True", "Quota", "3 of 5 replicas")

@@ -75,8 +75,13 @@ def test_every_front_end_shows_holds_that_coexist(before_finding, console):
     for hold in status.holds[:3]:
         assert hold.message in page["status"]
         assert hold.message in terminal
-    assert page.main_actions == ["Resume"]
-    assert "sluice rollout resume" in terminal.partition("Next:")[2]
+    assert "Resume" not in page.main_actions
+    assert "abort the rollout. Otherwise, accept it" in terminal.partition("Next:")[2]
+    console.submit(confirm(console, "accept"), "confirm", reason="intended")
+    assert list_kinds(laptop.run(1)) == ["ManualPause", "Approval"]
+    with hold_lock(laptop.home):
+        assert console.read(ADDRESS).main_actions == ["Resume"]
+        assert "sluice rollout resume" in run(laptop, "get").partition("Next:")[2]
 
 
 def test_a_confirmation_does_not_release_a_later_finding(before_finding, console):

@@ -232,6 +232,15 @@ def test_unweighted_shadow_does_not_promote_a_model_that_loses_money(is_objectiv
     assert hold.remedy.startswith("Add the step `backtest: {}` before the mirror, and run")
 
 
+def test_default_steps_without_weights_are_not_advised_to_add_a_single_step():
+    rollout = ShadowRollout(spec(strategy={"type": "Canary"}, gates=[]), MONEY)
+    rollout.start(payments(0.25, 0.55)[0])
+    rollout.advance(3600)
+
+    (hold,) = (one for one in rollout.status.holds if one.blocking)
+    assert "`sluice rollout init` writes, and run a backtest" in hold.remedy
+
+
 def shadow(pairs, weights, objective=MONEY, gate=DETECTION):
     return Rollout(replace(pairs, weights=weights), gate, objective)
 

@@ -61,7 +61,7 @@ def test_each_round_of_a_review_is_exported_to_a_new_file(basis):
     assert files == ["review.csv", "review-after-52.csv", "review-after-84.csv"]
 
 
-def find_routes(changes):
+def find_routes(changes, manifest=None):
     status = {
         "code": "WaitingForGates",
         "message": "",
@@ -70,7 +70,7 @@ def find_routes(changes):
         "traffic": {"mirrorPercent": 100},
         "gates": [REVIEWED],
     }
-    return list_routes(draft() | {"status": status | changes}, NOW)
+    return list_routes((manifest or draft()) | {"status": status | changes}, NOW)
 
 
 @pytest.mark.parametrize(
@@ -86,6 +86,15 @@ def test_a_plan_recommends_the_routes_of_its_policy(tmp_path, manifest, rate, ro
     (plan,) = sluice.Client(home=tmp_path).plan(manifest, rate=rate)
     assert [one["route"] for one in plan.details["routes"]] == routes.split()
     assert (plan.details["steps"][0]["title"] == "backtest") == bool(routes)
+
+
+def test_the_backtest_route_of_default_steps_starts_with_a_policy_that_has_steps(tmp_path):
+    manifest = draft()
+    manifest["spec"] = {"model": {"uri": "models:/churn/2"}, "strategy": {"type": "Canary"}}
+    (plan,) = sluice.Client(home=tmp_path).plan(manifest)
+    for text in (find_routes({}, manifest)[0].text, plan.details["routes"][0]["message"]):
+        assert "`sluice rollout init`" in text
+        assert "add the step" not in text
 
 
 def test_a_batch_policy_needs_labels(tmp_path):

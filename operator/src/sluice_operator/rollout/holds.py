@@ -9,7 +9,15 @@ from typing import Any
 
 from sluice_core.api.compatibility import UNCHECKED
 from sluice_core.api.defaults import QUALITY_STEP
-from sluice_core.api.holds import MAX_HOLD_TEXT, MAX_HOLDS, OPT_OUT, Forbids, Hold, HoldKind
+from sluice_core.api.holds import (
+    DRAFT_STEPS,
+    MAX_HOLD_TEXT,
+    MAX_HOLDS,
+    OPT_OUT,
+    Forbids,
+    Hold,
+    HoldKind,
+)
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import Spec, Step, StrategyType
 from sluice_core.clearance import Effect
@@ -408,6 +416,8 @@ def _advise_backtest(spec: Spec, status: Status, gates: Collection[str]) -> str:
         return ""
     has_step = spec.strategy.backtest is not None
     start = "Run" if has_step else "Add the step `backtest: {}` before the mirror, and run"
+    if not has_step and any(one.name == QUALITY_STEP for one in spec.strategy.steps):
+        start = f"Default steps cannot use a backtest, so {DRAFT_STEPS}, and run"
     return f"{start} a backtest on a table with the weight column, which the requests lack"
 
 

@@ -13,6 +13,8 @@ MAX_HOLDS = 256
 MAX_POSTPONED = 64
 MAX_HOLD_TEXT = 2048
 OPT_OUT = "To go without a verdict on quality, set spec.strategy.waitForQuality: false"
+DRAFT_STEPS = "copy `strategy` and `gates` from a file that `sluice rollout init` writes"
+"""Default steps have no backtest, and stating one step would replace all of them."""
 HoldKey = Annotated[str, Field(max_length=256)]
 _Word = Annotated[str, Field(max_length=128)]
 _Line = Annotated[str, Field(max_length=512)]

@@ -36,6 +36,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         name=plan["name"],
         labels=max(0, *counts, *(one.min_samples for one in gates)),
         seconds=max(map(_find_seconds, planned)),
+        has_own_steps=not plan["filled"],
         has_backtest_step=spec.strategy.backtest is not None,
         backtest={},
         recorded=(applied.get("status") or {}).get("recordedLabels", 0),

@@ -92,7 +92,8 @@ def _add_review(line: GateLine, gate: Fields) -> GateLine:
         done = format_count(review["labels"], f"reviewed {noun}")
         is_plain = line.tone in {"active", "plain"} and gate["verdict"] == "Inconclusive"
         text = f"no verdict after {done}" if is_plain else f"{text} ({done})"
-    if (remaining := review.get("remaining")) and (basis or "tradeOff" not in gate):
+    can_decide = "tradeOff" not in gate and gate.get("concern") != Concern.CUMULATIVE_LOSS
+    if (remaining := review.get("remaining")) and (basis or can_decide):
         text += (
             f"; about {remaining:,} to go"
             if basis

@@ -185,6 +185,9 @@ class Wait:
             return None
         if lead.kind == HoldKind.FINDING:
             return self._weigh_findings() if self.needs_user else None
+        findings = (one for one in self.holds if one.kind == HoldKind.FINDING and one.blocking)
+        if lead.kind == HoldKind.MANUAL_PAUSE and any(one.needs_user for one in findings):
+            return self._weigh_findings()  # `resume` would only pause the rollout again
         if lead.kind == HoldKind.PREVIEW:
             repair = Remedy("Fix the cause, so that testers reach the candidate", "diagnose")
             sign_off = Remedy("Try the candidate, and then sign off", "sign-off")

@@ -124,7 +124,13 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     if snapshot.is_settled and view["phase"] in _ACTIONS:
         text, command = _ACTIONS[view["phase"]]
         yield NextAction(text, (*command.split(), name))
-    if find_condition(view, "Stalled")["status"] or view["error"]:
+    stalled = find_condition(view, "Stalled")
+    if stalled.get("reason") == "VersionRejected" and not view["stable"]:
+        yield NextAction(
+            "apply the last good model. There is no stable model to compare with, so `rollout"
+            " retry` would give this one all traffic without any test"
+        )
+    if stalled["status"] or view["error"]:
         yield NextAction("fix the problem above")
     approved = find_condition(view, "Approved")
     is_unmet = not approved.get("status", True) or view.get("governance", {}).get("unmet")

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from sluice_base.text import Command, Text
-from sluice_core.api.holds import HoldKind
+from sluice_core.api.holds import DRAFT_STEPS, HoldKind
 from sluice_core.api.metric import PAIRED_ONLY, VS_ANCHOR
 from sluice_core.api.server import get_model_uri
 from sluice_core.text import format_count
@@ -63,6 +63,7 @@ class LabelNeed:
     """The fewest labels for a verdict."""
     seconds: float
     """How long they take to arrive. Infinite if that is unknown."""
+    has_own_steps: bool
     has_backtest_step: bool
     backtest: Object
     """The status of this candidate's backtest, if it has had one."""
@@ -113,7 +114,8 @@ def _list_backtests(need: LabelNeed) -> Iterator[Route]:
         return
     if past and past["verdict"] != "Inconclusive":
         return
-    first = "" if need.has_backtest_step else "add the step `backtest: {}` before the mirror, and "
+    edit = "add the step `backtest: {}` before the mirror" if need.has_own_steps else DRAFT_STEPS
+    first = "" if need.has_backtest_step else f"{edit}, and "
     is_tried = past and (past.get("source") or "recorded").startswith("recorded")
     if need.recorded >= need.labels and not is_tried:
         text = f"{first}backtest on the {need.recorded:,} recorded rows that have a label"
@@ -161,6 +163,7 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
         name=name_of(body),
         labels=max(one["wait"]["minSamples"] for one in gates),
         seconds=Countdown(wait, now).until_step_end,
+        has_own_steps=bool(spec["strategy"].get("steps")),
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
         backtest=status.get("backtest") or {},
         recorded=status.get("recordedLabels", 0),
