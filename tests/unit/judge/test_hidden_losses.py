@@ -59,7 +59,7 @@ def test_days_without_labels_count_if_the_candidate_differs_on_them(factor):
 def test_a_candidate_that_changes_on_the_latest_unlabelled_days_is_not_safe():
     table = build_table(late_error=3.0, unlabelled=DAYS >= 65)
     found = compare_table(table, AMOUNT)
-    assert (found.verdict, found.gates[0].verdict) == ("Inconclusive", "Safe")
+    assert (found.verdict, found.gates[0].verdict) == ("Inconclusive", "Inconclusive")
     assert "3,000 rows on days without any label" in found.message
 
 

@@ -240,6 +240,7 @@ def test_rows_that_cannot_prove_safety_are_inconclusive(options, need):
     assert result.verdict == "Inconclusive"
     assert need in result.need
     assert need in result.to_html()
+    assert result.gates[0].verdict != "Safe"
 
 
 @pytest.mark.parametrize(

@@ -101,10 +101,14 @@ class Comparison:
         """Return the result for rows that cannot prove safety."""
         if self.verdict not in {Verdict.SAFE, Verdict.INCONCLUSIVE}:
             return self
-        need = _join(need, self.need)
-        return replace(
-            self, verdict=Verdict.INCONCLUSIVE.value, message=_join(reason, need), need=need
+        need, verdict = _join(need, self.need), Verdict.INCONCLUSIVE.value
+        gates = tuple(
+            replace(one, verdict=verdict, objects=one.is_required, message=reason)
+            if one.verdict == Verdict.SAFE
+            else one
+            for one in self.gates
         )
+        return replace(self, verdict=verdict, message=_join(reason, need), need=need, gates=gates)
 
 
 def build_comparison(
