@@ -90,17 +90,19 @@ def test_a_gate_on_errors_holds_if_it_is_asked_to():
     ids=["no gate on errors", "not awaited"],
 )
 def test_own_steps_wait_while_errors_suggest_harm(gates):
-    steps = [{"setWeight": 50}, {"analysis": {"gates": ["quality"]}}, {"setWeight": 100}]
+    steps = [{"setWeight": 10}, {"analysis": {"gates": ["quality"]}}, {"setWeight": 50}]
     own = spec(gates=[QUALITY, *gates], strategy={"type": "Canary", "steps": steps})
     plan = fill_gate_defaults(add_builtin_gates(own, "", set(Metric)), set(Metric))
-    current = status(step=1, weight=50, gates=create_gate_states(plan))
+    current = status(step=1, gates=create_gate_states(plan))
+    current = set_evidence(current, verdict=Verdict.SAFE)
+    assert settle(plan, current).weight == 50
     counts = Window(
         gate="errors", cursor="1", stable=Arm(total=625, bad=0), candidate=Arm(total=625, bad=70)
     )
     evidence = update(current.gates["errors"].test, current.gates["errors"].evidence, counts)
     current = set_evidence(current, "errors", e_harm=evidence.e_harm, e_harm_max=evidence.e_harm)
 
-    assert settle(plan, set_evidence(current, verdict=Verdict.SAFE)).weight == 50
+    assert settle(plan, current).weight == 10
     assert sum_guardrail_alpha(plan.gates[len(own.gates) :]) <= ALPHA
 
 
