@@ -22,7 +22,7 @@ _DEFAULTS = {
     "label": "1",
     "users_since": 0,
     "other": "churn-a",
-    "until": 0,
+    "until": 10**12,
 }
 
 
