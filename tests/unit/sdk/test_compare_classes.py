@@ -106,6 +106,25 @@ def test_a_score_in_low_precision_reaches_its_threshold(kind, threshold):
     assert found.metrics["recall"]["candidate"] == found.metrics["recall"]["stable"]
 
 
+@pytest.mark.parametrize("stored", [None, "float64"])
+@pytest.mark.parametrize(("kind", "threshold"), [("float16", 0.1), ("float32", 0.7)])
+def test_a_score_in_a_data_frame_reaches_its_threshold_after_widening(kind, threshold, stored):
+    scores = ROWS.p_old.round(2).mask(ROWS.index % 3 == 0, threshold)
+    rows = ROWS.assign(old=scores, new=scores.astype(kind).astype(stored or kind))
+
+    found = compare(rows, threshold=threshold)
+
+    assert found.metrics["recall"]["candidate"] == found.metrics["recall"]["stable"]
+
+
+def test_a_threshold_just_above_a_tied_score_excludes_it():
+    scores = ROWS.p_old.round(2).mask(ROWS.index % 3 == 0, 0.5)
+
+    found = compare(ROWS.assign(old=scores, new=scores.replace(0.5, 0.4)), threshold=0.5001)
+
+    assert found.metrics["recall"]["candidate"] == found.metrics["recall"]["stable"]
+
+
 def test_tiny_probabilities_keep_their_ranks():
     old, new = ROWS.p_old * 1e-20, ROWS.p_bad * 1e-20
 

@@ -4546,6 +4546,11 @@ spec:
                     description: When the gates stop counting.
                     type: string
                     format: date-time
+                  splitEnd:
+                    description: After a rollout without a shadow, the promotion. Only labels of earlier
+                      requests count.
+                    type: string
+                    format: date-time
                   overturned:
                     description: How these labels contradict the promotion. Empty while they do not.
                     type: string

@@ -158,7 +158,7 @@ def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
         or not 0 < after.attempt - followed.attempt < result.spec.revision_history_limit
     ):
         return []
-    is_accepted = followed.overturned and after.follow_up is None
+    is_accepted = followed.overturned and not after.is_overturned
     reasons = {OVERTURNED, RESTORED, UNFOLLOWED, *(("Accepted",) if is_accepted else ())}
     ended = {"phase": Phase.HEALTHY.value, "step": 0, "weight": 0, "mirror": 0}
     entries = (

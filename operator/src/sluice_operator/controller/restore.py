@@ -109,7 +109,8 @@ def restore_state(cluster: KubernetesApi, body: Object) -> RestoredState:
     if not (status.evidence_revision or status.follow_up) or status.attempt == 0:
         return RestoredState(status=status)
     text = _read_checkpoint(cluster, body, status.attempt)
-    if text == "{}" and status.scoring and not status.is_following:  # this attempt has just begun
+    is_later = status.follow_up and status.follow_up.attempt < status.attempt
+    if text == "{}" and is_later:  # this attempt has just begun
         with suppress(StatusFormatError):
             earlier = load_checkpoint(status, _read_checkpoint(cluster, body, status.attempt - 1))
             return RestoredState(status=replace(status, follow_up=earlier.follow_up))
@@ -324,6 +325,7 @@ def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
         baseline=plain["baseline"],
         attempt=plain.get("attempt", 0),
         until=parse_time(plain["until"]),
+        split_end=parse_optional_time(plain.get("splitEnd")),
         overturned=plain.get("overturned", ""),
         harm_proven=plain.get("harmProven", False),
         undo_attempt=plain.get("undoAttempt", 0),

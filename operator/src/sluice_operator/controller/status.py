@@ -479,6 +479,7 @@ def _follow_up(status: Status) -> Plain | None:
             "baseline": one.baseline,
             "attempt": one.attempt,
             "until": format_micro_timestamp(one.until),
+            "splitEnd": _optional(one.split_end),
             "overturned": finding,
             "harmProven": one.harm_proven or None,
             "undoAttempt": one.undo_attempt or None,

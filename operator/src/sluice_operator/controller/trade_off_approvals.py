@@ -6,6 +6,7 @@ from sluice_core.api.status import TradeOffStatus
 from sluice_core.clearance import Clearance
 from sluice_core.governance.assessment import needs_approvals
 from sluice_core.governance.policy_digest import hash_json
+from sluice_core.text import format_message
 
 from sluice_operator.controller.assessor import Assessor
 from sluice_operator.controller.clearance_status import build_governance_status
@@ -22,11 +23,12 @@ def track_trade_off(
     """
     if findings is None:
         return known
-    model, attempt = status.candidate, status.attempt
+    model, attempt, details = status.candidate, status.attempt, []
     if OVERTURNED in findings and status.follow_up:
         model, attempt = status.stable, status.follow_up.attempt
+        details = [format_message(status.follow_up.overturned)]  # another finding may follow
     if findings and model:
-        digest = hash_json([model.name, attempt, findings])
+        digest = hash_json([model.name, attempt, findings, *details])
         return TradeOffStatus(
             findings=findings, attempt=attempt, digest=model.digest, policy_digest=digest
         )

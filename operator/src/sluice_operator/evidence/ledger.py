@@ -59,6 +59,7 @@ from sluice_operator.evidence.ledger_segments import (
     split_cohorts,
     split_pairs,
 )
+from sluice_operator.evidence.scoring_gaps import ScoringGaps
 from sluice_operator.evidence.unknown_classes import read_errors
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
@@ -242,6 +243,32 @@ def _is_countable(ledger: Ledger, name: str, due: GateQuery, cohort: Cohort) -> 
     _, candidate = _maturity_queries(ledger, name, due)
     positives = read_cohort(ledger, candidate, replace(due, only_class=due.positive))
     return 0 < positives.total.labelled < cohort.labelled
+
+
+def count_split_part(ledger: Ledger, name: str, question: GateQuery) -> Window:
+    """Count the labels of one period of a finished split, unless all are of one of two classes."""
+    assert question.split_part
+    present = ledger.present_tick()
+    if question.adapts_maturity:
+        ticks = _parse_ticks(question.cursor, 4)[::4]
+    else:
+        ticks = _parse_ticks(question.cursor, 2)
+    if not ticks:
+        return question.no_data("the cursor is from another source")
+    last = present - int(question.split_part.ended.total_seconds()) // TICK_SECONDS - 1
+    begin, end = question.split_part.select(max(ticks[:-1]), last)
+    age = timedelta(seconds=TICK_SECONDS * (present - end - 1))
+    if begin == end or age < (question.maturity or timedelta(0)):
+        return question.no_data("the period has no mature predictions")
+    due = replace(question, maturity=age, cursor=f"{begin},{begin},{ticks[-1]}", only_copies=False)
+    count = count_matured_accuracy if question.metric == Metric.ACCURACY else sum_matured_errors
+    window = count(ledger, name, due)
+    labels = sum(one.labelled for one in window.coverage or ())
+    if labels and due.adapts_maturity and due.positive is not None and due.only_class is None:
+        arms, positive = _maturity_queries(ledger, name, due), replace(due, only_class=due.positive)
+        if sum(read_cohort(ledger, one, positive).total.labelled for one in arms) in {0, labels}:
+            return question.no_data("all labels of the period have the same class")
+    return window
 
 
 def count_skew(ledger: Ledger, name: str, question: GateQuery) -> Window:
@@ -634,6 +661,7 @@ class LedgerEvidence:
         """The ledger is opened on the first query and reopened after an error."""
         self._open_ledger = open_ledger
         self._pairing, self._clock = PairingChecks(clock), clock
+        self._gaps = ScoringGaps(clock)
         self._checks: dict[str, dict[bool, LabelChecks]] = {}
         self._coverage: dict[str, _Shadow] = {}
         self._ledger: Ledger | None = None
@@ -730,7 +758,8 @@ class LedgerEvidence:
             if question.objective and not window.error:
                 checks = self._find_checks(name, question)
                 window = checks.explain(self._ledger, name, question, window, pairs)
-            return self._pairing.explain(self._ledger, name, question, window)
+            pairing = self._gaps if question.mirrors_stable else self._pairing
+            return pairing.explain(self._ledger, name, question, window)
         except SpecError as error:
             return question.no_data(str(error))
         except (LedgerError, OSError) as error:
@@ -815,8 +844,8 @@ def _find_query(question: GateQuery) -> LedgerQuery | None:
     """Return the function for a query. Accuracy without a maturity counts labels on arrival."""
     if question.comparison == Comparison.PAIRED:
         return _PAIRED_QUERIES.get(question.metric)
-    if question.adapts_maturity:
-        return count_when_labelled
+    if question.split_part or question.adapts_maturity:
+        return count_split_part if question.split_part else count_when_labelled
     if question.metric == Metric.ACCURACY:
         return count_matured_accuracy if question.maturity else count_accuracy
     if question.metric == Metric.PREDICTION_SHIFT:

@@ -16,13 +16,13 @@ def list_trade_offs(spec: Spec, status: Status) -> tuple[str, ...]:
     if _has_new_candidate(status):
         concerns = find_findings(spec, status)
         return tuple(sorted(f"{gate}/{concern}" for gate, concern in concerns.items()))
-    return (OVERTURNED,) if status.follow_up and status.follow_up.overturned else ()
+    return (OVERTURNED,) if status.is_overturned else ()
 
 
 def list_keys(status: Status, verb: ActionVerb, revision: str) -> tuple[str, ...]:
     """Return the keys of an action whose user has seen all holds and findings of a revision."""
     if verb is ActionVerb.ACCEPT and status.stable and status.stable.name == revision:
-        return (OVERTURNED,) if status.follow_up and status.follow_up.overturned else ()
+        return (OVERTURNED,) if status.is_overturned else ()
     return select_keys(status.holds, verb)
 
 
@@ -32,7 +32,7 @@ def lacks_approval(
     """Return whether the result of an action passes over a finding that is not approved."""
     if clearance is None or (approved := clearance.approved_trade_offs) is None:
         return False
-    if action.verb is ActionVerb.ACCEPT and before.follow_up and not after.follow_up:
+    if action.verb is ActionVerb.ACCEPT and before.is_overturned and not after.is_overturned:
         return OVERTURNED not in approved
     if not _has_new_candidate(before):
         return False

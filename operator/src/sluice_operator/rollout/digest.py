@@ -82,7 +82,9 @@ def _select_fields(version: int) -> dict[str, Any]:
     step = _fields("name kind weight mirror seconds gates")
     followed = _each(_fields("ignored", state=gate))
     scoring = _fields("until shadow_end default_percent mirror unready_since", gates=followed)
-    follow_up = _fields("baseline attempt until undo_attempt", gates=followed, scoring=scoring)
+    follow_up = _fields(
+        "baseline attempt until split_end undo_attempt", gates=followed, scoring=scoring
+    )
     return _fields(
         "deployment phase since attempt step step_since weight mirror epoch peak_weight going_back"
         " blind_since unready_since stable_away drift_since steady_since rejected last_action"

@@ -1,8 +1,8 @@
-"""Labels that arrive after a promotion continue to count for the pairs of its shadow."""
+"""Labels that arrive after a promotion continue to count for its shadow, or else its canary."""
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
@@ -14,15 +14,26 @@ from sluice_judge.pair_evidence import Concern, LabelProblem
 from sluice_judge.pairs.unit_limits import is_harm_withheld
 from sluice_judge.update import problem_of, update
 
-from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
+from sluice_operator.rollout.concerns import (
+    Concerns,
+    accept_concerns,
+    find_concerns,
+    format_concerns,
+    needs_proof,
+)
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
+from sluice_operator.rollout.late_split import (
+    add_split_windows,
+    build_split_queries,
+    copy_split_gates,
+)
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.scoring import find_scored_harm, start_scoring
 from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, Status
 from sluice_operator.rollout.undo_obstacles import needs_undo, note_undo_obstacle
 
 PERIOD = timedelta(days=90)
-"""How long labels count after the last mirrored request, in addition to their maturity."""
+"""How long labels count after the last compared request, in addition to their maturity."""
 OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
 LATE_HARM = "LateHarm"
 """The code of the messages of an automatic undo."""
@@ -34,18 +45,35 @@ _CHANGES_WITH_TIME = frozenset(
 
 
 def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
-    """Return the follow-up for a candidate that is being promoted, if it had a shadow."""
+    """Return the follow-up for a candidate that is being promoted, if labels can judge it."""
     maturities = [
         state.test.maturity
         for state in status.gates.values()
         if state.evidence.paired and state.evidence.paired.tally.cohorts
     ]
-    if status.stable is None or not maturities or (status.going_back and seen.rules >= PROOF_RULES):
+    if status.stable is None or (status.going_back and seen.rules >= PROOF_RULES):
         return None
+    if not maturities:
+        return _follow_split(spec, status, seen) if seen.rules >= PROOF_RULES else None
     scoring = start_scoring(spec, status, seen)
     until = (scoring.until if scoring else seen.now) + PERIOD + timedelta(seconds=max(maturities))
     return FollowUp(
         baseline=status.stable.name, attempt=status.attempt, until=until, scoring=scoring
+    )
+
+
+def _follow_split(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
+    """There is no scoring, because copies of requests may have side effects or lack fair labels."""
+    assert status.stable is not None
+    if not (gates := copy_split_gates(spec, status)):
+        return None
+    maturity = max(one.query.maturity or timedelta(0) for one in gates.values())
+    return FollowUp(
+        baseline=status.stable.name,
+        attempt=status.attempt,
+        until=seen.now + PERIOD + maturity,
+        split_end=seen.now,
+        gates=gates,
     )
 
 
@@ -86,12 +114,19 @@ def _drop_unused_backtest(state: GateState) -> GateState:
     return state if state.test.kind == Metric.PREDICTED_TOTAL else replace(state, backtest=None)
 
 
-def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
-    """Return the queries of the scoring, and of a shadow whose attempt is no longer the last."""
-    gates = (
-        one for part in (status.follow_up, status.scoring) if part for one in part.gates.values()
+def build_follow_up_queries(status: Status, now: datetime) -> tuple[GateQuery, ...]:
+    """Return the queries for late labels, unless they belong to the gates of the last attempt."""
+    if status.follow_up and status.follow_up.split_end:
+        return tuple(build_split_queries(status, now))
+    return tuple(
+        replace(one.query, cursor=one.state.cursor, mirror_percent=percent)
+        for part, percent in (
+            (status.follow_up, 0),
+            (status.scoring, status.routing.standby_mirror),
+        )
+        if part
+        for one in part.gates.values()
     )
-    return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
 
 
 def has_news(old: GateState | None, new: GateState | None, window: Window) -> bool:
@@ -127,6 +162,19 @@ def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
         } | dict(find_concerns(spec, status, Concern.SUSPECTED))
     found = {name: one for name, one in found.items() if not _is_only_early(one, states[name])}
     return found, format_concerns(states, found)
+
+
+def accept_finding(status: Status, concerns: Concerns, rules: int) -> Status:
+    """Waive the findings against a promotion. Only accepting proven harm ends the follow-up."""
+    assert status.follow_up is not None
+    after = accept_concerns(status, concerns) if status.is_following else status
+    if status.follow_up.harm_proven or rules < PROOF_RULES:
+        return replace(after, follow_up=None)
+    gates = {
+        name: replace(one, ignored=(*one.ignored, concerns[name])) if name in concerns else one
+        for name, one in status.follow_up.gates.items()
+    }
+    return replace(after, follow_up=replace(status.follow_up, overturned="", gates=gates))
 
 
 def _is_only_early(concern: Concern, state: GateState) -> bool:
@@ -228,6 +276,8 @@ def _has_gates(spec: Spec, status: Status) -> bool:
 
 
 def _add_windows(follow_up: FollowUp, seen: Observation, *, is_saved: bool) -> FollowUp:
+    if follow_up.split_end:
+        return add_split_windows(follow_up, seen)
     windows, gates = {one.gate: one for one in seen.windows}, dict(follow_up.gates)
     for name, gate in follow_up.gates.items():
         old, window = gate.state, windows.get(gate.query.gate)

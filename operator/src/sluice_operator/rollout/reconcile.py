@@ -139,7 +139,7 @@ def reconcile(desired: DesiredState, memory: Memory, clients: Clients) -> Reconc
     queries = build_queries(spec, replace(before, objective=objective))
     queries += build_anchor_queries(spec, replace(before, objective=objective))
     queries = _omit_early_queries(spec, before, serving, comparison, queries)
-    asked = (*queries, *build_follow_up_queries(before))
+    asked = (*queries, *build_follow_up_queries(before, clients.clock()))
     found = clients.evidence.windows(before.deployment, asked)
     spec = add_anchor_gates(spec, before, found)
     unused = {one.gate for one in queries} - {gate.name for gate in spec.gates}

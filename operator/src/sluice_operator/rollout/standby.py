@@ -47,6 +47,11 @@ def _plan_scoring(spec: Spec, status: Status, seen: Observation) -> tuple[Status
     errors = [one.error for one in seen.windows if one.gate.startswith(PREFIX)]
     if errors and all(errors):  # the first text stays, because each change would be a write
         problem = (scoring.mirror and scoring.problem) or f"labels cannot be read: {errors[0]}"
+    elif any(one.unpaired for one in seen.windows if one.gate.startswith(PREFIX)):
+        problem = (
+            f"{target.name} has no prediction for most of the rows that it should score. It may"
+            " reject the current inputs, so check its logs. Streams and batches are not mirrored"
+        )
     elif doubt := next(filter(None, (one.state.doubt for one in scoring.gates.values())), None):
         problem = f"the labels fit neither model ({doubt}), so they prove no harm; correct them"
     percent = (spec.rollback.scoring and spec.rollback.scoring.percent) or scoring.default_percent

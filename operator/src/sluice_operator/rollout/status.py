@@ -256,13 +256,15 @@ class Scoring:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FollowUp:
-    """The time after a promotion in which labels for its shadow still count."""
+    """The time after a promotion in which labels for its shadow or its canary still count."""
 
     baseline: str
     """The revision that the stable one replaced."""
     attempt: int
     """The attempt that ended with the promotion."""
     until: datetime
+    split_end: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
+    """Set after a rollout without a shadow. See `rollout.late_split`."""
     overturned: str = ""
     """How these labels contradict the promotion."""
     harm_proven: bool = False
@@ -272,7 +274,7 @@ class FollowUp:
     obstacle: Annotated[str, Field(exclude_if=operator.not_)] = ""
     """Why proven harm is not undone."""
     gates: Mapping[str, FollowedGate] = field(default_factory=dict)
-    """Empty until another attempt starts. Before that, the evidence is in `Status.gates`."""
+    """Until another attempt starts, the evidence of a shadow is in `Status.gates` instead."""
     scoring: Annotated[Scoring | None, Field(exclude_if=operator.not_)] = None
 
     def with_gates_of(self, other: "FollowUp | None") -> "FollowUp":
@@ -491,8 +493,14 @@ class Status:
 
     @property
     def is_following(self) -> bool:
-        """Whether `gates` are those of a promotion whose labels still count."""
-        return self.follow_up is not None and self.follow_up.attempt == self.attempt
+        """Whether `gates` are those of a promoted shadow whose labels still count."""
+        late = self.follow_up
+        return late is not None and late.attempt == self.attempt and late.split_end is None
+
+    @property
+    def is_overturned(self) -> bool:
+        """Whether late labels contradict the last promotion."""
+        return bool(self.follow_up and self.follow_up.overturned)
 
     @property
     def scoring(self) -> Scoring | None:

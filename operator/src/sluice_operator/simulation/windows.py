@@ -72,6 +72,8 @@ class WindowRange:
     """The number of polls before counting began."""
     begin: int
     end: int
+    last: int | None = None
+    """The number of polls after which counting ended."""
 
     def counts(self, kind: str, revision: str, width: int) -> tuple[int, ...]:
         """Return the counts in the window, or zeros for a revision without any."""
@@ -84,7 +86,7 @@ class WindowRange:
             users.polls_before(users.ends[at - 1] - age, at) if at else 0
             for at in (self.begin, self.end)
         )
-        first = self.first
+        first, end = self.first, end if self.last is None else min(end, self.last)
         return WindowRange(users=users, first=first, begin=max(begin, first), end=max(end, first))
 
 
@@ -96,6 +98,11 @@ def build_window(
         return _build_tally_window(users, question, end, behaviour)
     first, begin = _parse_cursor(question.cursor) or (end, end)
     span = WindowRange(users=users, first=first, begin=begin, end=end)
+    if part := question.split_part:
+        now, counted = (users.ends[at - 1] if at else users.start for at in (end, begin))
+        first = max(first, users.polls_before(counted - _find_maturity(question, traffic), begin))
+        first, last = part.select(first, users.polls_before(now - part.ended, end))
+        span = WindowRange(users=users, first=first, begin=0, end=end, last=last)
     found = _READERS[find_kind(question)](span, question, behaviour, traffic)
     return Window(gate=question.gate, cursor=f"poll={end};first={first}", **found)
 

@@ -257,6 +257,26 @@ class Counters:
     """Label that holds the revision name in both counters."""
 
 
+SPLIT_PARTS = 12
+"""A split is read in so many periods. In one window, a change of both the weight and the error rate
+would look like a difference between the models."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SplitPart:
+    """One of the equal periods between a gate's cursor and the end of the traffic split."""
+
+    index: int
+    ended: timedelta
+    """The time since the end of the split."""
+
+    def select(self, first: int, last: int) -> tuple[int, int]:
+        """Return the limits of this part, given those of the whole split."""
+        length = max(last - first, 0)
+        begin, end = (first + length * at // SPLIT_PARTS for at in (self.index, self.index + 1))
+        return begin, end
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GateQuery:
     """One gate's query to its evidence source."""
@@ -313,6 +333,12 @@ class GateQuery:
         default=False, repr=False
     )
     """Whether `candidate` is promoted, and `stable` predicts on mirrored requests."""
+    mirror_percent: Annotated[int, Field(exclude_if=operator.not_)] = field(default=0, repr=False)
+    """With `mirrors_stable`: the share of the requests that is mirrored now."""
+    split_part: Annotated[SplitPart | None, Field(exclude_if=operator.not_)] = field(
+        default=None, repr=False
+    )
+    """After a promotion: count all labels that the predictions of this period have by now."""
     only_class: str | None = field(default=None, repr=False)
     """Accuracy on split traffic: count only the labels of this class."""
     positive: str | None = field(default=None, repr=False)

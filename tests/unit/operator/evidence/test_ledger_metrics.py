@@ -5,6 +5,7 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from sluice_core.api.v1alpha1 import Gate
 from sluice_core.types import (
     Arm,
     CategoryCounts,
@@ -15,11 +16,13 @@ from sluice_core.types import (
     Pairs,
     Window,
 )
+from sluice_judge.gates import build_gate_query
 from sluice_ledger.records import Target
 from sluice_operator.evidence.ledger import LedgerEvidence
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger, LedgerWorld, postgres_world, sqlite_world
 from support.messages import assert_message
+from support.rollout.pairs import CLASSIFY
 from support.tiers import integration
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
@@ -42,7 +45,7 @@ def ledger(world: LedgerWorld) -> Iterator[FullLedger]:
 
 @pytest.fixture
 def source(world: LedgerWorld) -> Iterator[LedgerEvidence]:
-    evidence = LedgerEvidence(world.open)
+    evidence = LedgerEvidence(world.open, world.clock)
     yield evidence
     evidence.close()
 
@@ -288,3 +291,22 @@ def test_feedback_counts_no_user_before_the_split(world, ledger, source):
     found = ask(source, "BusinessKPI", first.cursor, kpi=kpi)
     assert found.worth[0] == KpiSums(count=1, total=2, squares=4)
     assert found.feedback == Arm(total=2, bad=0)
+
+
+@pytest.mark.parametrize(("percent", "every", "is_reported"), [(100, 9, True), (10, 9, False)])
+def test_scoring_reports_missing_predictions_until_they_arrive_again(
+    world, ledger, source, percent, every, is_reported
+):
+    tally = build_gate_query(Gate(name="g", metric="Accuracy", comparison="Paired"), CLASSIFY)
+    scoring = {"comparison": "Paired", "tally": tally, "maturity": None, "mirrors_stable": True}
+
+    def serve(rows, every):
+        ledger.append_predictions(answered(f"r{one}", CANDIDATE) for one in rows)
+        ledger.append_predictions(answered(f"r{one}", mirrored=True) for one in rows[::every])
+        world.clock.turn(3600)
+        return bool(ask(source, "Accuracy", mirror_percent=percent, **scoring).unpaired)
+
+    assert not serve(range(0), 1)
+    assert not serve(range(20), 99)
+    assert serve(range(20, 600), every) == serve(range(0), 1) == is_reported
+    assert not serve(range(600, 1200), 1)

@@ -161,3 +161,17 @@ def test_a_deletion_removes_the_previous_model_too(tmp_path):
     assert len(laptop.world.running) == 2
     laptop.home.delete(NAME)
     assert (laptop.run(5).home.deployments(), laptop.world.running) == ((), {})
+
+
+def test_late_labels_of_a_canary_undo_it_after_a_restart_and_the_record_replays(tmp_path):
+    traffic = Traffic(per_second=20, label_delay=timedelta(days=2))
+    world = World(traffic=traffic, task="Classification", now=datetime.now(UTC))
+    laptop = AuditedLaptop(home=AuditedLaptop.at(tmp_path).home, world=world)
+    steps = [{"setWeight": 50}, {"pause": {"duration": "10s"}}]
+    for version, wrong in (("1", 0.1), ("2", 0.9)):
+        laptop.deploy(version, Behaviour(wrong=wrong), strategy={"type": "Canary", "steps": steps})
+        laptop.until_stable(version).run(2)
+    laptop.restart()
+    assert serve(laptop, 3).until(Phase.ROLLED_BACK).status.stable.uri == uri("1")
+    for attempt in (2, 3):
+        assert not list(verify_attempt(Target(home=laptop.home.root), NAME, attempt).mismatched)

@@ -284,7 +284,9 @@ def test_an_overturned_promotion_outlasts_an_attempt_that_is_rolled_back(verb, s
     (judged,) = build_attempt_conditions(rollout.passes[-1].spec, rollout.status, None)
     assert (judged.status, judged.reason) == (False, "VerdictOverturned")
     rollout.act(verb)
-    assert (rollout.status.stable.name == promoted, rollout.status.follow_up) == (stays, None)
+    status = rollout.status
+    assert (status.stable.name == promoted, bool(status.follow_up)) == (stays, stays)
+    assert not status.is_overturned
 
 
 def test_the_successor_of_an_overturned_model_must_regain_its_loss():

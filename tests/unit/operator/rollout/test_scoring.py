@@ -1,13 +1,18 @@
 """The previous model keeps scoring requests after a promotion, and proven harm restores it."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 from sluice_core.api.v1alpha1 import Rollback
 from sluice_core.rules_version import SIXTH_RULES
-from sluice_core.types import ActionVerb
+from sluice_core.tally import Unpaired
+from sluice_core.types import Action, ActionVerb
+from sluice_operator.controller.trade_off_approvals import track_trade_off
+from sluice_operator.rollout.acceptance import lacks_approval
 from sluice_operator.rollout.decide import decide
+from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.simulation import shadow
 from sluice_operator.simulation.behaviour import Behaviour
 from support.rollout.pairs import (
@@ -26,7 +31,7 @@ from support.rollout.specs import spec
 SHADOW_ROWS, WEEK = 4_000, 7 * DAY
 
 
-def promote(losses=(0.0,) * 4, rows=700, **policy):
+def promote(losses=(0.0,) * 4, rows=700, corrected=0, **policy):
     """Promote an equal model, which then loses this much accuracy in each week."""
     rng = np.random.default_rng(3)
     loss = np.append(np.zeros(SHADOW_ROWS), np.repeat(losses, rows))
@@ -35,6 +40,14 @@ def promote(losses=(0.0,) * 4, rows=700, **policy):
     later = 2 * HOUR + np.arange(len(loss) - SHADOW_ROWS) * WEEK // rows
     pairs = build_pairs(np.where(labels ^ is_wrong, "1", "0"), np.where(labels, "1", "0"))
     pairs = replace(pairs, times=np.append(np.arange(SHADOW_ROWS) * HOUR // SHADOW_ROWS, later))
+    if corrected:  # after a day, so many labels of the shadow turn against the model
+        predictions, is_early = pairs.predictions.copy(), np.arange(len(loss)) < SHADOW_ROWS
+        is_moved = is_early & (np.arange(len(loss)) % (SHADOW_ROWS // corrected) == 0)
+        predictions[1, is_moved] = np.where(labels[is_moved], "0", "1")
+        provisional = np.where(is_moved, predictions[1], pairs.labels)
+        pairs = replace(
+            delay(pairs, is_moved, DAY), predictions=predictions, provisional=provisional
+        )
     rollout = Rollout(pairs, ACCURACY | {"margin": "0.02", "tolerance": "0.01"}, CLASSIFY, **policy)
     rollout.has_later_pairs = True
     assert rollout.status.candidate is None
@@ -171,3 +184,49 @@ def test_the_gates_of_the_next_release_do_not_judge_the_last_promotion(policy, m
     assert (status.phase, status.stable, status.standby) == ("RolledBack", new, old)
     assert status.scoring.gates["quality"].state.test == test
     assert all(one.state.test.margin != 0.002 for one in status.follow_up.gates.values())
+
+
+def accept_mild_finding(*, is_detached=False):
+    """Corrections withdraw the shadow's Safe. The model loses grossly from the third week."""
+    rollout, old, new = promote([0, 0, 0.3, 0.3], corrected=70)
+    assert "no longer Safe" in rollout.wait(2 * DAY).status.follow_up.overturned
+    if is_detached:
+        rollout.submit(delay(binary(), where=True)).act(ActionVerb.ABORT)
+    before = rollout.status
+    rollout.act(ActionVerb.ACCEPT, new)
+    return rollout, old, before
+
+
+@pytest.mark.parametrize("is_detached", [False, True])
+def test_accepting_a_mild_finding_waives_only_that_finding(is_detached):
+    rollout, old, _ = accept_mild_finding(is_detached=is_detached)
+    status = rollout.wait(DAY).status
+    assert (status.follow_up.overturned, rollout.world.routes.mirror) == ("", {old.name: 100})
+    assert "VerdictRestored" not in rollout.reasons
+    if not is_detached:  # the next candidate has ended the simulated pairs
+        assert serve(rollout, 4).stable == old
+
+
+def test_accepting_a_mild_finding_needs_an_approval_that_no_later_finding_can_use():
+    rollout, _, before = accept_mild_finding()
+    action = Action(id="1", verb=ActionVerb.ACCEPT, revision=before.stable.name)
+    unapproved = SimpleNamespace(approved_trade_offs=())
+    assert lacks_approval(before, rollout.status, action, unapproved)
+    harmful = replace(before, follow_up=replace(before.follow_up, overturned="It is worse"))
+    first, second = (track_trade_off(None, one, (OVERTURNED,)) for one in (before, harmful))
+    assert first.policy_digest != second.policy_digest
+
+
+def test_a_previous_model_without_predictions_for_its_copies_is_reported(monkeypatch):
+    rollout, old, _ = promote()
+    read = rollout.windows
+
+    def lack_pairs(name, queries):
+        assert {one.mirror_percent for one in queries if one.mirrors_stable} == {100}
+        return tuple(replace(one, unpaired=Unpaired.NO_SHADOW) for one in read(name, queries))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(rollout, "windows", lack_pairs)
+        assert f"{old.name} has no prediction for most" in rollout.wait(60).status.scoring.problem
+    scoring = rollout.wait(60).status.scoring
+    assert (scoring.problem, scoring.mirror) == ("", 100)

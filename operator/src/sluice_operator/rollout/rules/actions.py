@@ -21,7 +21,7 @@ from sluice_operator.rollout.concerns import (
     find_open_gates,
 )
 from sluice_operator.rollout.findings import describe_findings, find_findings
-from sluice_operator.rollout.follow_up import OVERTURNED, find_contradictions
+from sluice_operator.rollout.follow_up import OVERTURNED, accept_finding, find_contradictions
 from sluice_operator.rollout.gates import find_harmful_gate, find_unproven
 from sluice_operator.rollout.hold_keys import build_concern_key
 from sluice_operator.rollout.holds import forbids_next_step, list_later_holds
@@ -192,14 +192,13 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
 
 
 def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult | None:
-    is_open = status.follow_up and status.follow_up.overturned and not status.is_undoing_harm
+    is_open = status.is_overturned and not status.is_undoing_harm
     if is_open and _targets_stable(status, action):
         if seen.rules >= PROOF_RULES and not action.names(OVERTURNED):
             why = Message("FindingNotNamed", f"does not list {OVERTURNED} in spec.holds")
             return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
         concerns, found = find_contradictions(spec, status)
-        after = accept_concerns(status, concerns) if status.is_following else status
-        after = replace(after, follow_up=None)
+        after = accept_finding(status, concerns, seen.rules)
         if seen.rules >= PROOF_RULES:  # an undo that has failed has left stable rejected
             others = tuple(name for name in after.rejected if name != action.revision)
             after = replace(after, rejected=others)

@@ -408,7 +408,7 @@ class ScoringStatus(StatusModel):
 
 
 class FollowUpStatus(StatusModel):
-    """Labels that arrive after a promotion, which continue to count for its Paired gates."""
+    """Labels that arrive after a promotion, which continue to count for its quality gates."""
 
     baseline: Word = ""
     """The revision that the stable one replaced."""
@@ -416,6 +416,8 @@ class FollowUpStatus(StatusModel):
     """The attempt that ended with the promotion."""
     until: Instant | None = None
     """When the gates stop counting."""
+    split_end: Instant | None = None
+    """After a rollout without a shadow, the promotion. Only labels of earlier requests count."""
     overturned: Text = ""
     """How these labels contradict the promotion. Empty while they do not."""
     harm_proven: bool = False

@@ -47,8 +47,19 @@ class OutputRule:
 
 
 def reaches_threshold(scores: Any, threshold: float) -> Any:
-    """Return whether scores are at least the threshold. In single precision, 0.7 is 0.69999999."""
-    return (scores >= threshold) | (scores == float(np.float32(threshold)))
+    """Return whether scores are at least the threshold, or equal it in a lower precision."""
+    single, half = round_threshold(threshold)
+    return (scores >= threshold) | (scores == single) | (scores == half)
+
+
+def round_threshold(threshold: float) -> tuple[float, float]:
+    """Return a threshold in single and half precision: 0.7 is 0.69999999, and 0.1 is 0.099976.
+
+    Half precision keeps three digits. A longer threshold stays as it is, or 0.5 would reach 0.5001.
+    """
+    with np.errstate(over="ignore"):
+        single, half = float(np.float32(threshold)), float(np.float16(threshold))
+    return single, half if float(f"{half:.3g}") == threshold else threshold
 
 
 NO_RULE: Final = OutputRule()

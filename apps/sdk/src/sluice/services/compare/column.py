@@ -19,7 +19,8 @@ from sluice_components.table.format import TableFormat
 from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_components.table.settle import count_evidence
 from sluice_components.table.units import ANY_UNIT
-from sluice_judge.e_values import FloatArray
+from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_package.portable.output_rule import round_threshold
 from sluice_package.schema import ColumnType
 
 from sluice.errors import InvalidInputError
@@ -99,7 +100,12 @@ class Column:
         )
         return (self._number_format.unit or "") if has_units and self.is_numeric else ""
 
-    def round_like_cells(self, number: float) -> float:
+    def reaches(self, threshold: float) -> BoolArray:
+        """Return which cells are at least the threshold, also if they were once less precise."""
+        exact, *rounded = map(self._round_like_cells, (threshold, *round_threshold(threshold)))
+        return (self.numbers >= exact) | np.isin(self.numbers, rounded)
+
+    def _round_like_cells(self, number: float) -> float:
         """Return what `numbers` has for a cell with this value, such as a threshold."""
         if self.holds_shares and number > 1:
             return float(_from_percent(np.array(number)))

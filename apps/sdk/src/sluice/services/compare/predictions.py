@@ -397,15 +397,14 @@ def _choose_positive(
 
 def _require_threshold_in_range(scored: Sequence[Column], threshold: float) -> None:
     """Reject a threshold in another unit. A single model that never reaches it is judged."""
-    ranges = {one: (np.nanmin(one.numbers), np.nanmax(one.numbers)) for one in scored}
     outside = [
         one
-        for one, (low, high) in ranges.items()
-        if not low < one.round_like_cells(threshold) <= high
+        for one in scored
+        if not 0 < one.reaches(threshold).sum() < np.count_nonzero(~np.isnan(one.numbers))
     ]
     for one in outside:
         if len(outside) == len(scored) or (threshold > 1 and not _find_improbable(one).any()):
-            low, high = ranges[one]
+            low, high = np.nanmin(one.numbers), np.nanmax(one.numbers)
             problem = f"the scores in {one.name!r} range from {low:g} to {high:g}"
             raise InvalidInputError(
                 Text("{--threshold} is {}, but {}", f"{float(threshold):g}", problem),
@@ -419,10 +418,9 @@ def _find_improbable(column: Column) -> BoolArray:
 
 
 def _cut(column: Column, threshold: float, high: int) -> Codes:
-    low, threshold = BINARY + 1 - high, column.round_like_cells(threshold)
-    return (column.numbers >= threshold) * np.int32(high) + (column.numbers < threshold) * np.int32(
-        low
-    )
+    codes = np.where(column.reaches(threshold), np.int32(high), np.int32(BINARY + 1 - high))
+    codes[np.isnan(column.numbers)] = 0
+    return codes
 
 
 def _require_direction(scores: Sequence[Column], labels: Codes, high: int, name: str) -> None:
