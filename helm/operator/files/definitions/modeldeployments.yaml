@@ -1165,7 +1165,8 @@ spec:
                     holdOnSuspicion:
                       description: 'Whether analysis steps and timed pauses wait while the gate suspects
                         harm: its e-value has exceeded 10, and is still above 2. Default: true for the
-                        metrics of `by`, false for others.'
+                        metrics of `by`, and for ErrorRate unless the last analysis or pause waits for
+                        such a gate. False for others.'
                       type: boolean
                     onHarm:
                       description: 'Action when the gate proves harm. Default: Rollback.'
@@ -2429,7 +2430,8 @@ spec:
                     + int(duration('0s'+self.find('[^wd]*$')))) <= int(duration('8760h'))
                   message: longer than a year; use at most 365d
               revisionHistoryLimit:
-                description: Number of finished attempts to keep in the status.
+                description: Number of finished attempts to keep in the status. The last two promotions
+                  always stay.
                 type: integer
                 default: 10
                 maximum: 50
@@ -4548,6 +4550,11 @@ spec:
                     description: When the gates stop counting.
                     type: string
                     format: date-time
+                  splitEnd:
+                    description: After a rollout without a shadow, the promotion. Only labels of earlier
+                      requests count.
+                    type: string
+                    format: date-time
                   overturned:
                     description: How these labels contradict the promotion. Empty while they do not.
                     type: string
@@ -4893,7 +4900,8 @@ spec:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`,
                         `CumulativeLoss`, `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`,
                         `StableAtChance`, `UnrelatedLabels`, `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`,
-                        `CommonClass`, `RepeatedRows`, `SharedFailures`, `Withdrawn` or `Suspected`.'
+                        `CommonClass`, `RepeatedRows`, `Unweighted`, `SharedFailures`, `Withdrawn` or
+                        `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:

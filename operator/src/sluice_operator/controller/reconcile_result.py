@@ -129,7 +129,7 @@ class ReconcileResult:
 def pending_writes(result: ReconcileResult) -> PendingWrites:
     """Return the RolloutRun entry, events and action results, or nothing if nothing changed."""
     before, after = result.before, result.after
-    if persistent_part(before) == persistent_part(after) and not result.decision.events:
+    if _strip_scoring(before) == _strip_scoring(after) and not result.decision.events:
         return PendingWrites()
     ended = after.history[-1] if after.history else None
     news = ended is not None and ended.number == after.attempt and ended not in before.history
@@ -142,6 +142,14 @@ def pending_writes(result: ReconcileResult) -> PendingWrites:
     )
 
 
+def _strip_scoring(status: Status) -> Status:
+    """A year of retries and outages of the scoring would displace the rollout's decisions."""
+    if status.follow_up and status.scoring:
+        follow_up = replace(status.follow_up, scoring=None)
+        status = replace(status, follow_up=follow_up, standby=None, epoch=0)
+    return persistent_part(status)
+
+
 def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
     """Return the entries for the record of a promotion that later attempts have followed."""
     followed, after = result.before.follow_up, result.after
@@ -150,7 +158,7 @@ def _list_late_findings(result: ReconcileResult) -> list[tuple[int, Plain]]:
         or not 0 < after.attempt - followed.attempt < result.spec.revision_history_limit
     ):
         return []
-    is_accepted = followed.overturned and after.follow_up is None
+    is_accepted = followed.overturned and not after.is_overturned
     reasons = {OVERTURNED, RESTORED, UNFOLLOWED, *(("Accepted",) if is_accepted else ())}
     ended = {"phase": Phase.HEALTHY.value, "step": 0, "weight": 0, "mirror": 0}
     entries = (

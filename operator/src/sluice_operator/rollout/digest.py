@@ -84,7 +84,7 @@ def _select_fields(version: int) -> dict[str, Any]:
     followed = _each(_fields("ignored", state=gate))
     scoring = _fields("until shadow_end default_percent mirror unready_since", gates=followed)
     follow_up = _fields(
-        "baseline attempt until undo_attempt is_refit",
+        "baseline attempt until split_end undo_attempt is_refit",
         gates=followed,
         scoring=scoring,
         earlier=_each(_fields("name", gates=followed)),

@@ -1,8 +1,8 @@
-"""Labels that arrive after a promotion continue to count for the pairs of its shadow."""
+"""Labels that arrive after a promotion continue to count for its shadow, or else its canary."""
 
 from collections.abc import Mapping
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
@@ -14,13 +14,24 @@ from sluice_judge.pair_evidence import Concern, LabelProblem
 from sluice_judge.pairs.unit_limits import is_harm_withheld
 from sluice_judge.update import problem_of, update
 
-from sluice_operator.rollout.concerns import Concerns, find_concerns, format_concerns, needs_proof
+from sluice_operator.rollout.concerns import (
+    Concerns,
+    accept_concerns,
+    find_concerns,
+    format_concerns,
+    needs_proof,
+)
 from sluice_operator.rollout.earlier_refits import (
     list_earlier_refits,
     update_earlier_refits,
     withdraw_on_harm,
 )
 from sluice_operator.rollout.gates import find_enforced_gates, find_harmful_gate, get_gate_state
+from sluice_operator.rollout.late_split import (
+    add_split_windows,
+    build_split_queries,
+    copy_split_gates,
+)
 from sluice_operator.rollout.quality import describe_inherited_proof
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.scoring import find_scored_harm, start_scoring
@@ -28,7 +39,7 @@ from sluice_operator.rollout.status import FollowedGate, FollowUp, GateState, St
 from sluice_operator.rollout.undo_obstacles import needs_undo, note_undo_obstacle
 
 PERIOD = timedelta(days=90)
-"""How long labels count after the last mirrored request, in addition to their maturity."""
+"""How long labels count after the last compared request, in addition to their maturity."""
 OVERTURNED, RESTORED, UNFOLLOWED = "VerdictOverturned", "VerdictRestored", "VerdictUnfollowed"
 LATE_HARM = "LateHarm"
 """The code of the messages of an automatic undo."""
@@ -40,15 +51,17 @@ _CHANGES_WITH_TIME = frozenset(
 
 
 def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
-    """Return the follow-up for a candidate that is being promoted, if it had a shadow."""
+    """Return the follow-up for a candidate that is being promoted, if labels can judge it."""
     is_refit = bool(describe_inherited_proof(spec, status))
     maturities = [
         state.test.maturity
         for state in status.gates.values()
         if state.evidence.paired and (state.evidence.paired.tally.cohorts or is_refit)
     ]
-    if status.stable is None or not maturities or (status.going_back and seen.rules >= PROOF_RULES):
+    if status.stable is None or (status.going_back and seen.rules >= PROOF_RULES):
         return None
+    if not maturities:
+        return _follow_split(spec, status, seen) if seen.rules >= PROOF_RULES else None
     scoring = start_scoring(spec, status, seen)
     until = (scoring.until if scoring else seen.now) + PERIOD + timedelta(seconds=max(maturities))
     return FollowUp(
@@ -61,21 +74,45 @@ def start_follow_up(spec: Spec, status: Status, seen: Observation) -> FollowUp |
     )
 
 
-def detach_follow_up(spec: Spec, status: Status) -> FollowUp | None:
-    """Return the follow-up with its own copy of the gates, which the next attempt will reset."""
+def _follow_split(spec: Spec, status: Status, seen: Observation) -> FollowUp | None:
+    """There is no scoring, because copies of requests may have side effects or lack fair labels."""
+    assert status.stable is not None
+    if not (gates := copy_split_gates(spec, status)):
+        return None
+    maturity = max(one.query.maturity or timedelta(0) for one in gates.values())
+    return FollowUp(
+        baseline=status.stable.name,
+        attempt=status.attempt,
+        until=seen.now + PERIOD + maturity,
+        split_end=seen.now,
+        gates=gates,
+    )
+
+
+def detach_follow_up(spec: Spec, status: Status, rules: int) -> FollowUp | None:
+    """Return the follow-up with its own copy of the gates, which the next attempt will reset.
+
+    They keep their limits, because those of the next release must not undo this one.
+    """
     if status.follow_up is None or not status.is_following:
         return status.follow_up
     queries = {one.gate: one for one in build_queries(spec, status) if one.tally}
+    states = {gate: get_gate_state(gate, status) for gate in find_enforced_gates(spec)}
+    if rules >= PROOF_RULES:
+        known = ((gate, status.gates.get(gate.name)) for gate in states)
+        states = {
+            gate: old for gate, old in known if old and old.test.kind == states[gate].test.kind
+        }
     gates = {
         gate.name: FollowedGate(
             query=replace(queries[gate.name], gate=_PREFIX + gate.name, cursor="", tagged=()),
-            state=_drop_unused_backtest(get_gate_state(gate, status)),
+            state=_drop_unused_backtest(state),
             ignored=(
                 *(one for one in Concern if status.has_accepted(gate.name, one)),
                 *(() if needs_proof(spec, gate) else (Concern.WITHDRAWN,)),
             ),
         )
-        for gate in find_enforced_gates(spec)
+        for gate, state in states.items()
         if gate.name in queries
     }
     counted = {name for name, state in status.gates.items() if state.evidence.paired}
@@ -89,12 +126,21 @@ def _drop_unused_backtest(state: GateState) -> GateState:
     return state if state.test.kind == Metric.PREDICTED_TOTAL else replace(state, backtest=None)
 
 
-def build_follow_up_queries(status: Status) -> tuple[GateQuery, ...]:
-    """Return the queries of the scoring, and of a shadow whose attempt is no longer the last."""
+def build_follow_up_queries(status: Status, now: datetime) -> tuple[GateQuery, ...]:
+    """Return the queries for late labels, unless they belong to the gates of the last attempt."""
+    if status.follow_up and status.follow_up.split_end:
+        return tuple(build_split_queries(status, now))
     earlier = status.follow_up.earlier if status.follow_up and status.phase in IDLE_PHASES else ()
-    parts = status.follow_up, status.scoring, *earlier
-    gates = (one for part in parts if part for one in part.gates.values())
-    return tuple(replace(one.query, cursor=one.state.cursor) for one in gates)
+    return tuple(
+        replace(one.query, cursor=one.state.cursor, mirror_percent=percent)
+        for part, percent in (
+            (status.follow_up, 0),
+            (status.scoring, status.routing.standby_mirror),
+            *((refit, 0) for refit in earlier),
+        )
+        if part
+        for one in part.gates.values()
+    )
 
 
 def has_news(old: GateState | None, new: GateState | None, window: Window) -> bool:
@@ -132,6 +178,19 @@ def find_contradictions(spec: Spec, status: Status) -> tuple[Concerns, str]:
     if status.follow_up and status.follow_up.is_refit:  # its brief shadow has no verdict to lose
         found = {name: one for name, one in found.items() if one is Concern.HARM}
     return found, format_concerns(states, found)
+
+
+def accept_finding(status: Status, concerns: Concerns, rules: int) -> Status:
+    """Waive the findings against a promotion. Only accepting proven harm ends the follow-up."""
+    assert status.follow_up is not None
+    after = accept_concerns(status, concerns) if status.is_following else status
+    if status.follow_up.harm_proven or rules < PROOF_RULES:
+        return replace(after, follow_up=None)
+    gates = {
+        name: replace(one, ignored=(*one.ignored, concerns[name])) if name in concerns else one
+        for name, one in status.follow_up.gates.items()
+    }
+    return replace(after, follow_up=replace(status.follow_up, overturned="", gates=gates))
 
 
 def _is_only_early(concern: Concern, state: GateState) -> bool:
@@ -227,12 +286,16 @@ def _format_overturned(status: Status, found: str, seen: Observation) -> Message
 
 def _has_gates(spec: Spec, status: Status) -> bool:
     """Return whether any gate can still count. Built-in gates return with the objective."""
+    if status.scoring and status.scoring.gates:
+        return True
     if status.follow_up and not status.is_following:
         return bool(status.follow_up.gates)
     return status.objective is None or any(map(can_tally, spec.gates))
 
 
 def _add_windows(follow_up: FollowUp, seen: Observation, *, is_saved: bool) -> FollowUp:
+    if follow_up.split_end:
+        return add_split_windows(follow_up, seen)
     windows, gates = {one.gate: one for one in seen.windows}, dict(follow_up.gates)
     for name, gate in follow_up.gates.items():
         old, window = gate.state, windows.get(gate.query.gate)

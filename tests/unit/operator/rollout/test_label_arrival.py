@@ -284,7 +284,9 @@ def test_an_overturned_promotion_outlasts_an_attempt_that_is_rolled_back(verb, s
     (judged,) = build_attempt_conditions(rollout.passes[-1].spec, rollout.status, None)
     assert (judged.status, judged.reason) == (False, "VerdictOverturned")
     rollout.act(verb)
-    assert (rollout.status.stable.name == promoted, rollout.status.follow_up) == (stays, None)
+    status = rollout.status
+    assert (status.stable.name == promoted, bool(status.follow_up)) == (stays, stays)
+    assert not status.is_overturned
 
 
 def test_the_successor_of_an_overturned_model_must_regain_its_loss():
@@ -303,7 +305,7 @@ def test_the_follow_up_resumes_if_the_bake_restores_its_model():
 def test_a_follow_up_that_loses_its_evidence_ends_with_a_warning():
     rollout, _ = start_next_attempt()
     status = rollout.submit(delay(binary(), ALL)).status
-    rollout.memory.status = replace(status, follow_up=replace(status.follow_up, gates={}))
+    rollout.memory.status = replace(status, follow_up=status.follow_up.with_gates_of(None))
     assert rollout.wait(1).wait(1).reasons.count("VerdictUnfollowed") == 1
     assert rollout.status.follow_up is None
 

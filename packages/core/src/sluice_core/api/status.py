@@ -345,7 +345,7 @@ class GateStatus(StatusModel):
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`, `CumulativeLoss`, `NoAnchor`,
     `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `UnrelatedLabels`,
     `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`, `CommonClass`, `RepeatedRows`,
-    `SharedFailures`, `Withdrawn` or `Suspected`."""
+    `Unweighted`, `SharedFailures`, `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `rollout explain --verbose` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
@@ -412,7 +412,7 @@ class ScoringStatus(StatusModel):
 
 
 class FollowUpStatus(StatusModel):
-    """Labels that arrive after a promotion, which continue to count for its Paired gates."""
+    """Labels that arrive after a promotion, which continue to count for its quality gates."""
 
     baseline: Word = ""
     """The revision that the stable one replaced."""
@@ -420,6 +420,8 @@ class FollowUpStatus(StatusModel):
     """The attempt that ended with the promotion."""
     until: Instant | None = None
     """When the gates stop counting."""
+    split_end: Instant | None = None
+    """After a rollout without a shadow, the promotion. Only labels of earlier requests count."""
     overturned: Text = ""
     """How these labels contradict the promotion. Empty while they do not."""
     harm_proven: bool = False

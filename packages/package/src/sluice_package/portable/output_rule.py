@@ -42,7 +42,24 @@ class OutputRule:
         """Return the index of each row's class, given the probabilities of two classes."""
         assert self.threshold is not None
         positive = 1 if self.positive is None else classes.index(self.positive)
-        return np.where(probabilities[:, positive] >= self.threshold, positive, 1 - positive)
+        is_positive = reaches_threshold(probabilities[:, positive], self.threshold)
+        return np.where(is_positive, positive, 1 - positive)
+
+
+def reaches_threshold(scores: Any, threshold: float) -> Any:
+    """Return whether scores are at least the threshold, or equal it in a lower precision."""
+    single, half = round_threshold(threshold)
+    return (scores >= threshold) | (scores == single) | (scores == half)
+
+
+def round_threshold(threshold: float) -> tuple[float, float]:
+    """Return a threshold in single and half precision: 0.7 is 0.69999999, and 0.1 is 0.099976.
+
+    Half precision keeps three digits. A longer threshold stays as it is, or 0.5 would reach 0.5001.
+    """
+    with np.errstate(over="ignore"):
+        single, half = float(np.float32(threshold)), float(np.float16(threshold))
+    return single, half if float(f"{half:.3g}") == threshold else threshold
 
 
 NO_RULE: Final = OutputRule()
