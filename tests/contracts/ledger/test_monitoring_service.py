@@ -60,7 +60,8 @@ ALLOWED = {
     "monitor": set(CALLS) - {*WRITES, "read reviews"},
     "reviewer": {"read reviews", "append reviews", "get reference"},
     "training": {"read reviews", "get reference"},
-    "backtester": {"read reviews", "get reference"},
+    "recorder": {"read labelled"},
+    "backtester": {"read reviews", "get reference", "read labelled"},
     "all": set(CALLS),
 }
 

@@ -36,13 +36,14 @@ class Scope(StrEnum):
     MONITOR = "monitor"
     """Read summaries, labels and served features, and store the results. Used by the monitor."""
     REVIEW = "review"
-    """Read the review queue, recorded inputs and labels. Used by reviewers, backtests, training."""
+    """Read the review queue and recorded inputs. Used by reviewers, backtests and training."""
     AUDIT = "audit"
     """Read and verify the audit log, and request checkpoints. Used by auditors."""
     OPERATE = "operate"
     """Read the audit log, and record approvals and rollouts in it. Used by the operator."""
     RECORD = "record"
-    """Record training, registration, tokens and restores in the audit log. Used by training."""
+    """Add training, registration, tokens and restores to the audit log, and read labelled
+    predictions. Used by training."""
     BACKTEST = "backtest"
     """Store backtests that a GovernancePolicy trusts. Used by backtest jobs."""
 

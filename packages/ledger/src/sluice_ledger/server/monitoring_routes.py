@@ -146,7 +146,7 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
 def _add_reads(app: FastAPI, service: Service) -> None:
     connection = service.connection
     monitor = [Depends(require_scope(service, Scope.MONITOR))]
-    labelled = Scope.MONITOR, Scope.REVIEW  # the check of a refit compares them with its table
+    labelled = Scope.MONITOR, Scope.RECORD  # the check of a refit compares them with its table
 
     @app.get(api_types.SUMMARIES, dependencies=monitor)
     def summaries(

@@ -131,8 +131,9 @@ def _compare(tables: list[pd.DataFrame], served: pd.DataFrame, *, is_numeric: bo
     if len(new) < max(len(tables[0]) / 3, _MIN_ROWS):
         return NewRows(tuple(_check_chance(tables[0], is_numeric=is_numeric)))
     low, high = sorted((new.mean(), old.mean()))
+    errors = [one.std() / len(one) ** 0.5 for one in (new, old)]
     # One standard error is enough, because the two means share nearly all their rows.
-    if high <= _SAME * low or high - low <= np.hypot(new.sem(), old.sem()):
+    if high <= _SAME * low or high - low <= np.hypot(*errors):
         return NewRows(matches_ledger=bool(high <= _SAME * low))
     figures = f"{new.mean():.3g} on its new rows, but {old.mean():.3g} on the live requests"
     return NewRows((f"the model that served has a loss of {figures} of the same days",))
