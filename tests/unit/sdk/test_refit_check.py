@@ -87,9 +87,11 @@ def serve(ledger, package, rows):
 def check(stable, tmp_path):
     """Train on a table, and return the check that the backtest has stored for the operator."""
 
-    def run(rows, live=None, **sections):
+    def run(rows, live=None, deployed="2024-05-06T00:00:00Z", **sections):
         candidate = train(rows, tmp_path, read_history(stable), **sections)
         status = {"phase": "Healthy", "stable": {"name": "churn-a", "uri": str(stable.folder)}}
+        first = {"number": 1, "revision": status["stable"], "outcome": "Promoted", "cause": ""}
+        status["history"] = [first | {"peakWeight": 100, "endedAt": deployed}]
         body = {"metadata": {"name": "churn", "namespace": "default"}, "status": status}
         now = datetime(2024, 6, 1, tzinfo=UTC)
         with closing(SqliteLedger(tmp_path / "ledger.db", now.timestamp)) as ledger:
@@ -106,9 +108,17 @@ def check(stable, tmp_path):
     return run
 
 
-@pytest.mark.parametrize("live", [ROWS, None], ids=["with labels", "without labels"])
-def test_the_same_recipe_on_newer_rows_is_routine(check, live):
-    assert check(ROWS, live).result == "Routine"
+def test_the_same_recipe_on_newer_rows_is_routine(check):
+    assert check(ROWS, ROWS).result == "Routine"
+
+
+def test_a_refit_is_routine_before_the_first_labels_are_due(check):
+    assert check(ROWS, deployed="2024-05-25T00:00:00Z").result == "Routine"
+
+
+def test_a_refit_needs_its_own_proof_if_the_ledger_gets_no_labels(check):
+    found = check(ROWS)
+    assert (found.result, "the ledger has no labels" in found.reason) == ("Unproven", True)
 
 
 @pytest.mark.parametrize("fault", FAULTS)

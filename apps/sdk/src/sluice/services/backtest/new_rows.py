@@ -37,6 +37,8 @@ class NewRows:
     problems: tuple[str, ...] = ()
     matches_ledger: bool = False
     """Whether live requests of the same days, with their own labels, had the same loss."""
+    lacks_labels: bool = False
+    """Whether the ledger has no labels, although the deployment served on those days."""
 
 
 def read_served(ledger: MonitoringStore, deployment: str, revisions: Sequence[str]) -> pd.DataFrame:
@@ -52,7 +54,7 @@ def read_served(ledger: MonitoringStore, deployment: str, revisions: Sequence[st
 
 def _read_labelled(ledger: MonitoringStore, name: str, revision: str) -> Iterator[LabelledAnswer]:
     cursor = 0
-    with suppress(LedgerError):  # without them, the limits of the earlier periods apply
+    with suppress(LedgerError):  # the refit then needs its own proof
         for _ in range(_MAX_PAGES):
             page = ledger.read_labelled(name, revision, cursor)
             yield from page.answers

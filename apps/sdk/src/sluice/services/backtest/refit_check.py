@@ -6,7 +6,7 @@ model's package, which an earlier run has sealed, or from the ledger.
 
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, date, datetime, time, timedelta
-from functools import partial
+from functools import cache, partial
 from math import sqrt
 from typing import Final
 
@@ -50,9 +50,12 @@ def check_refit(
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
     since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
     assert new.last_day is not None
-    score = partial(score_new_rows, since, new.last_day)
+    score = cache(partial(score_new_rows, since, new.last_day))
     if why := next(_check_new_rows(earlier, new, score), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
+    if score().lacks_labels:
+        why = "the ledger has no labels that could confirm its table or undo a harmful refit"
+        return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
     change = _CHANGE_FACTOR * max(one.change or 0.0 for one in earlier)
     return RefitCheck(
         result=RefitResult.ROUTINE,

@@ -176,7 +176,9 @@ def _score_new_rows(
             rows = score_project(replace(own, maturity=timedelta(0)), load_project(project))
         except (ComponentError, PackageError) as error:
             return NewRows((f"the project's new rows cannot be scored ({error.code})",))
-    return compare_new_rows(rows, served, (name, main))
+    has_served = not promoted or promoted[0].ended_at.date() < last_day
+    found = compare_new_rows(rows, served, (name, main))
+    return replace(found, lacks_labels=has_served and served.empty)
 
 
 def _list_inputs(package: ModelPackage) -> list[str]:
