@@ -53,7 +53,7 @@ _START, _PROCEED, _WAIT = ("start",), ("proceed",), ("wait",)
 _LAPSE = [("relabel", "tied"), _WAIT, ("relabel", "true"), _WAIT]
 """Corrected labels cause a finding, and a second correction removes it."""
 _PROMOTED = (_START, ("finish",), ("wait", 31), _WAIT)
-_IDLE = (("wait", 10 * 3600), _WAIT)
+_UNLABELLED = (("send_requests",), ("send_pairs", "better", "unlabelled"), ("wait", 31), _WAIT)
 SITUATIONS: list[tuple[str, list[Move]]] = [
     *((plan, [_START]) for plan in PLANS),
     *((plan, [_START, _PROCEED]) for plan in PLANS),
@@ -67,9 +67,9 @@ SITUATIONS: list[tuple[str, list[Move]]] = [
     ("trade-off", [_START, _PROCEED, ("fail", "router_deaf"), _PROCEED, ("recover",)]),
     ("default", [_START, ("backtest", "trade-off"), _WAIT]),
     ("default", [_START, ("backtest", "better"), ("send_pairs", "better", "unlabelled"), _WAIT]),
-    ("default", [_START, ("check_refit", "Routine"), _WAIT, *_IDLE]),
-    ("default", [_START, ("check_refit", "Routine"), _WAIT, *_IDLE * 3]),
-    ("default", [_START, ("check_refit", "Unusual"), _WAIT, *_IDLE]),
+    ("default", [_START, ("check_refit", "Routine"), _WAIT, *_UNLABELLED]),
+    ("default", [_START, ("check_refit", "Routine"), _WAIT, *_UNLABELLED * 3]),
+    ("default", [_START, ("check_refit", "Unusual"), _WAIT, *_UNLABELLED]),
     ("guardrail", [_START, ("send_pairs", "suspicious"), _WAIT]),
     ("canary", [_START, ("fail", "stable"), _WAIT, ("wait", 31)]),
     ("canary", [("wait", 5), ("release",), _WAIT, ("show_interface", "unknown"), ("wait", 5)]),
