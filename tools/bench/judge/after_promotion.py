@@ -63,7 +63,7 @@ def find_undo_day(traffic: Traffic, model: str, rows: Places, times: Places) -> 
         query = replace(query, cursor=window.cursor)
         evidence = update_served(traffic.test, evidence, window.tally)
         if evidence.verdict is Verdict.HARM:
-            return day
+            return float(day)
     return np.inf
 
 
