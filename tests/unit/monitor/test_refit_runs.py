@@ -19,7 +19,8 @@ def shadow(refit: str, *, superseded: int = 0, **status) -> RetrainingWorld:
     ("refit", "options", "is_replaced"),
     [
         ("Unusual", {}, True),
-        ("Unproven", {}, True),
+        ("Unproven", {}, False),
+        ("Unproven", {"history": [{"outcome": "Promoted", "code": "PromotedAsRefit"}]}, True),
         ("Unusual", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, True),
         ("Routine", {}, False),
         ("Excluded", {}, False),

@@ -110,3 +110,16 @@ def test_a_canary_is_not_replaced_and_neither_is_a_shadow_after_drift(phase, sig
     world.set_status(phase=phase)
     find_decay(world, signal)
     assert world.story == ["Drift Succeeded"]
+
+
+@pytest.mark.parametrize(("refit", "runs"), [("Unproven", 2), ("Routine", 1)])
+def test_decay_replaces_an_unproven_refit_of_the_day_before(refit, runs) -> None:
+    world = RetrainingWorld(schedule="auto")
+    world.advance(days=7)
+    world.end_training(version=2)
+    backtest = {"refit": refit}
+    world.set_status(phase="Shadowing", attempt=2, candidate=world.revision(2), backtest=backtest)
+    world.change(data="more")
+    world.advance(days=1)
+    find_decay(world)
+    assert len(world.story) == runs

@@ -21,8 +21,6 @@ PATIENCE = timedelta(hours=18)
 """How long all analysis steps of a refit together wait for more traffic."""
 PROBATION = timedelta(days=28)
 """After proven harm, a recipe must be proven on this much newer data before it counts again."""
-PROMOTED_AS_REFIT = "PromotedAsRefit"
-"""The code of the outcome of a promotion that rests on the recipe's proof."""
 
 
 def get_refit(status: Status) -> RefitCheck | None:

@@ -12,6 +12,8 @@ from sluice_core.tally import Tally, TallyQuery
 
 WAITING = "WaitingForBacktest"
 """The status code of a backtest step that has no result yet."""
+PROMOTED_AS_REFIT = "PromotedAsRefit"
+"""The code of the outcome of a promotion that rests on the recipe's proof."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -104,6 +104,8 @@ def check_one_class(
     if share is None:
         is_unlikely = windows == len(sums) and errors >= MISSED_LABELS
     else:
+        # after a label shift, the earlier live labels show how common the class has become
+        share = max(share, (seen[-1, place] - rows) / (sums[-1, ROWS] - rows + 1))
         is_unlikely = (windows == len(sums) or not is_alarm) and share**rows < RUN_CHANCE
     if not (is_unlikely and 0 < errors < rows):
         return None

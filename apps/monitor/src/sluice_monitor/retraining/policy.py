@@ -13,6 +13,7 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.retraining import AUTO_SCHEDULE, Retraining, Trigger
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
+from sluice_core.backtest import RefitResult
 from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_time
 from sluice_pipelines.kubeflow.cron import find_next_time
@@ -112,7 +113,9 @@ def _find_outdated_run(seen: Observation) -> Run | None:
     found_at = next(alarms, status.opened_at)
     run = next((run for run in reversed(seen.started) if run.status.model == candidate), None)
     trained_at = run.status.started_at if run else None
-    return run if found_at and trained_at and found_at - trained_at >= OUTDATED_AFTER else None
+    is_unproven = seen.rollout.backtest and seen.rollout.backtest.refit == RefitResult.UNPROVEN
+    age = timedelta(hours=1) if is_unproven else OUTDATED_AFTER
+    return run if found_at and trained_at and found_at - trained_at >= age else None
 
 
 def _find_other_run(seen: Observation, run: Run | None) -> str:

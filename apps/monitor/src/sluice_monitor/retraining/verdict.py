@@ -11,7 +11,7 @@ from sluice_core.api.status import (
     RevisionStatus,
 )
 from sluice_core.api.trainingrun import TrainingRunStatus
-from sluice_core.backtest import RefitResult
+from sluice_core.backtest import PROMOTED_AS_REFIT, RefitResult
 from sluice_core.phase import DEGRADED, IDLE_PHASES, Outcome, Phase
 
 NOT_ROLLED_OUT: Final = "NotRolledOut"
@@ -44,6 +44,9 @@ def _is_doubtful_refit(rollout: ModelDeploymentStatus) -> bool:
     """The next run may be routine again. If several are not, one needs the time for its proof."""
     if rollout.backtest is None or rollout.backtest.refit not in _DOUBTFUL or rollout.manual_pause:
         return False
+    promoted = [one.code for one in rollout.history if one.outcome == Outcome.PROMOTED]
+    if rollout.backtest.refit == RefitResult.UNPROVEN and PROMOTED_AS_REFIT not in promoted[-1:]:
+        return False  # the next run would probably lack the proof too, and start without labels
     outcomes = [one.outcome for one in rollout.history[-MAX_REPLACED:]]
     is_due = outcomes == [Outcome.SUPERSEDED] * MAX_REPLACED and rollout.pause is None
     return rollout.candidate is not None and not (rollout.traffic.peak_weight or is_due)

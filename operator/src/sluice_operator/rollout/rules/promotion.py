@@ -4,6 +4,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec
+from sluice_core.backtest import PROMOTED_AS_REFIT
 from sluice_core.message import Message, message_to_dict
 from sluice_core.model_name import format_model
 from sluice_core.phase import Outcome, Phase
@@ -13,7 +14,6 @@ from sluice_operator.rollout.follow_up import LATE_HARM, start_follow_up
 from sluice_operator.rollout.gates import find_harmful_gate
 from sluice_operator.rollout.interface_changes import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality, describe_inherited_proof
-from sluice_operator.rollout.refits import PROMOTED_AS_REFIT
 from sluice_operator.rollout.rules.result import (
     RuleResult,
     add_to_history,
