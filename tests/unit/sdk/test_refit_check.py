@@ -1,13 +1,15 @@
 """The backtest step tells a routine refit from a broken run. All models are really trained."""
 
 from contextlib import closing
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import numpy as np
 import pandas as pd
 import pytest
 import yaml
+from sluice.services.backtest.new_rows import NewRows
+from sluice.services.backtest.refit_check import check_refit
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
 from sluice_components.origins import stage
 from sluice_components.predict.job import ModelChoice
@@ -167,3 +169,13 @@ def test_a_recipe_without_a_proof_is_not_routine(check):
         [ROWS[:-NEW], ROWS[-NEW:].assign(time=lambda x: x["time"] + pd.Timedelta(days=15))]
     )
     assert check(with_gap).result == "Unproven"
+
+
+@pytest.mark.parametrize(("loss", "result"), [(-0.1, "Routine"), (0.01, "Unproven")])
+def test_an_inconclusive_recipe_counts_only_if_its_refits_did_better(stable, loss, result):
+    old = read_history(stable)
+    proof = old.proof.model_copy(update={"verdict": "Inconclusive", "loss": loss})
+    new = old.model_copy(update={"proof": proof, "last_day": old.last_day + timedelta(days=7)})
+    found = check_refit(old, new, lambda *_: NewRows())
+    assert found.result == result
+    assert ("could be chance" in found.reason) == (result == "Routine")

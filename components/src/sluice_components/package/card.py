@@ -68,7 +68,7 @@ def _model(project: Project, found: Evaluation, compilation: Compilation | None)
 
 def _history(history: History) -> str:
     lines = _bullets(*map(escape_markdown, history.describe()))
-    if history.proof.verdict != "Safe":
+    if not history.proof.favours_change:
         return lines
     return (
         f"{lines}\n\nA rollout can promote this model as a refit of its recipe, without a proof of"

@@ -59,7 +59,7 @@ def assess_quality(
     )
     if not inherited or found.code in {"QualityHarm", "QualityTradeOff"}:
         return found
-    return Message("RefitOfProvenRecipe", f"the model has no proof of its own, and is {inherited}")
+    return Message("RoutineRefit", f"the model has no proof of its own, and is {inherited}")
 
 
 def describe_inherited_proof(spec: Spec, status: Status) -> str:

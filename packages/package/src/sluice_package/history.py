@@ -112,6 +112,14 @@ class Finding(_Record):
     high: float | None = None
     margin: float | None = None
 
+    @property
+    def favours_change(self) -> bool:
+        """Whether the change is Safe, or has reduced the mean loss.
+
+        Keeping an older fit is a risk too, so noise must not hold back the fits that did better.
+        """
+        return self.verdict == "Safe" or (self.loss or 0.0) < 0
+
 
 class Choice(_Record):
     """The settings that this run has taken from the history."""

@@ -99,7 +99,7 @@ def test_a_routine_refit_is_promoted_within_a_day_without_labels_or_much_traffic
     assert (status.stable, status.anchor, status.waivers) == (candidate, None, ())
     assert status.history[-1].cause == f"promoted as a refit of a recipe that {PROOF}"
     assert status.gates["quality"].evidence.verdict == "Inconclusive"
-    assert assess_quality(rollout.passes[-1].spec, status).code == "RefitOfProvenRecipe"
+    assert assess_quality(rollout.passes[-1].spec, status).code == "RoutineRefit"
     assert "Paused" not in rollout.reasons
 
 

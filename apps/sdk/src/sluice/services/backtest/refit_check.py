@@ -11,7 +11,7 @@ from math import sqrt
 from typing import Final
 
 from sluice_core.backtest import RefitCheck, RefitResult
-from sluice_package.history import Cause, ColumnSummary, History, Origin, RowSummary
+from sluice_package.history import Cause, ColumnSummary, Finding, History, Origin, RowSummary
 
 from sluice.services.backtest.new_rows import NewRows
 
@@ -44,7 +44,7 @@ def check_refit(
     earlier = [one for one in stable.origins if one.loss is not None]
     if why := next(_check_table(stable, new), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
-    if new.proof.verdict != "Safe" or not earlier:
+    if not (new.proof.favours_change and earlier):
         why = new.proof.message if earlier else "the stable model has no validated refits"
         why = f"its recipe is not proven: {why.removesuffix('.')}"
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
@@ -59,9 +59,18 @@ def check_refit(
     change = _CHANGE_FACTOR * max(one.change or 0.0 for one in earlier)
     return RefitCheck(
         result=RefitResult.ROUTINE,
-        reason=f"was no worse than an older fit in {new.proof.wins} of {new.proof.periods} periods",
+        reason=_describe_record(new.proof),
         trained_until=datetime.combine(new.last_day, time(), UTC),
         max_change=change + _MIN_CHANGE * bool(earlier[-1].data.labels.shares),
+    )
+
+
+def _describe_record(proof: Finding) -> str:
+    if proof.verdict == "Safe":
+        return f"was no worse than an older fit in {proof.wins} of {proof.periods} periods"
+    return (
+        f"had {-(proof.loss or 0.0):.1%} less loss than an older fit in {proof.periods} periods,"
+        " although that could be chance"
     )
 
 
