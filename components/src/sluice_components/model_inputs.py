@@ -70,6 +70,22 @@ def select_truth(frame: pd.DataFrame, target: str, model: Any) -> NDArray[Any]:
     return select_target(frame, target)
 
 
+def fit_rows(model: Any, inputs: pd.DataFrame, truth: NDArray[Any]) -> Any:
+    """Fit a model. With early stopping, the only row of a class counts twice.
+
+    scikit-learn sets its validation rows aside by class, which fails for a class of one row.
+    """
+    from sklearn.base import is_classifier  # noqa: PLC0415 - see `select_truth`
+
+    stops = any(on for key, on in model.get_params().items() if key.endswith("early_stopping"))
+    if stops and is_classifier(model):
+        single = np.flatnonzero(~pd.Series(truth).duplicated(keep=False))
+        if single.size:
+            rows = np.concatenate([np.arange(len(truth)), single])
+            inputs, truth = inputs.iloc[rows].reset_index(drop=True), truth[rows]
+    return model.fit(inputs, truth)
+
+
 def select_target(frame: pd.DataFrame, target: str) -> NDArray[Any]:
     """Return the target as strings, integers or booleans. It has no missing values."""
     values = frame[target]

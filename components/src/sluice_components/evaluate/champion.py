@@ -54,7 +54,7 @@ from sluice_components.holdout_predictions import (
     predict_holdout,
     predict_numbers,
 )
-from sluice_components.model_inputs import class_text, select_inputs, select_truth
+from sluice_components.model_inputs import class_text, fit_rows, select_inputs, select_truth
 from sluice_components.objective import apply_quantile
 from sluice_components.progress import report_progress
 from sluice_components.project.checks import Champion, Rejection
@@ -439,7 +439,7 @@ def _fit_again(champion: ChampionModel, history: History, new: Any) -> ChampionM
             model = clone(champion.model)
             if history.chooses_calendar:
                 _copy_calendar(new, model)
-            return replace(champion, model=model.fit(inputs, truth))
+            return replace(champion, model=fit_rows(model, inputs, truth))
     except Exception as error:  # Each library has its own errors, which may quote personal values.
         raise ValueError(f"refitting its pipeline raised {type(error).__name__}") from error
 

@@ -18,6 +18,7 @@ from sluice_components.errors import SourceError, TargetError, TrainingError
 from sluice_components.evaluation_report import pack_report
 from sluice_components.model_file import dump_model
 from sluice_components.model_inputs import (
+    fit_rows,
     read_labelled_rows,
     select_inputs,
     select_target,
@@ -259,7 +260,7 @@ def _fit(model: Any, inputs: pd.DataFrame, truth: Any, estimator: Estimator) -> 
         warnings.simplefilter("ignore")
         warnings.simplefilter("always", ConvergenceWarning)
         try:
-            model.fit(inputs, truth)
+            fit_rows(model, inputs, truth)
         except Exception as error:  # each library has its own exception types
             raise TrainingError(
                 f"{estimator.class_} could not be fitted: {_first_line(error)}; "
