@@ -1,6 +1,6 @@
 """`sluice rollout init --retrain -n`: the ConfigMap and the CronJob that retrain in a cluster."""
 
-import json
+import re
 import shlex
 from collections.abc import Callable
 from pathlib import Path
@@ -31,6 +31,8 @@ from sluice.services.training.remote import PipelineOptions
 
 Plain = dict[str, Any]
 _WORKER: Final = ("sluice_monitor.retraining.worker", f"/project/{PROJECT_FILE}")
+_AMBIGUOUS: Final = re.compile(r"[yYnN]|[-+.0-9].*")
+"""Strings that PyYAML leaves unquoted, although kubectl or YAML 1.2 may read another type."""
 _HEAD: Final = """\
 # A copy of the project, and the template of the Jobs that retrain it. Apply it with kubectl.
 # After you change the project, delete this file and run `sluice rollout init --retrain` again.
@@ -122,7 +124,7 @@ def _copy_project(file: Path) -> str:
     whole, _ = inline_schemas(inline_views(stated, file.parent).values, file.parent)
     if whole == stated:
         return file.read_text(encoding="utf-8-sig")
-    return json.dumps(whole, indent=2, ensure_ascii=False, default=str)
+    return yaml.dump(whole, Dumper=_BlockDumper, sort_keys=False, allow_unicode=True)
 
 
 class _BlockDumper(yaml.SafeDumper):
@@ -130,4 +132,6 @@ class _BlockDumper(yaml.SafeDumper):
 
     @override
     def represent_scalar(self, tag: str, value: Any, style: str | None = None) -> yaml.ScalarNode:
+        if tag == yaml.SafeLoader.DEFAULT_SCALAR_TAG and _AMBIGUOUS.fullmatch(value):
+            style = '"'
         return super().represent_scalar(tag, value, "|" if "\n" in value else style)
