@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-8e1ac5d15541
+  name: train-flights-late-7cfb0d5d0a4f
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-8e1ac5d15541
+  displayName: train-flights-late-7cfb0d5d0a4f
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -130,19 +130,6 @@ spec:
                           minimum: 0.6
                         - maximum: 0.2
                           metric: brier
-                        features:
-                        - hour
-                        - distance
-                        - plane_year
-                        - seats
-                        - carrier
-                        - origin
-                        - dest
-                        numeric:
-                        - hour
-                        - distance
-                        - plane_year
-                        - seats
                         protected:
                         - carrier
                         seed: 7.0
@@ -1005,19 +992,22 @@ spec:
               \ it is accepted.\"\"\"\n    import json\n    from functools import partial\n\n    from\
               \ sluice_components.evaluate.show import show_metrics, show_plots, summarize\n    from sluice_components.evaluate.stage\
               \ import evaluate_plain\n    from sluice_components.origins.stage import validate_plain\n\
-              \    from sluice_components.parameter import read_metadata\n\n    paths = {\n        \"\
-              model\": model.path,\n        \"train\": train.path,\n        \"holdout\": holdout.path,\n\
-              \        \"evaluation\": evaluation.path,\n        \"report\": report.path,\n        \"\
-              verdict\": verdict.path,\n        \"clean\": clean.path if clean else \"\",\n    }\n   \
-              \ facts = read_metadata(model)\n    digest, interval = facts[\"training_digest\"], facts.get(\"\
-              interval\")\n    search, selection = facts.get(\"search\"), facts.get(\"selection\")\n \
-              \   tuned = facts.get(\"threshold\")\n    plan = json.loads(split) if split else None\n\
-              \    validate = None\n    if project and plan:\n        whole = json.loads(project)\n  \
-              \      validate = partial(validate_plain, paths[\"clean\"], whole, plan, tracking_uri, facts)\n\
-              \    details = (interval, search, selection, base, tuned, plan, validate)\n    found = evaluate_plain(paths,\
-              \ demands, digest, champion, title, *details)\n    show_metrics(found, metrics)\n    show_plots(found,\
-              \ classification)\n    verdict.metadata.update(summarize(found))\n    return bool(found.accepted)\n\
-              \n"
+              \    from sluice_components.parameter import read_metadata, unpack\n    from sluice_components.project.features\
+              \ import Features\n    from sluice_components.registry_address import use_artifact_server\n\
+              \n    paths = {\n        \"model\": model.path,\n        \"train\": train.path,\n      \
+              \  \"holdout\": holdout.path,\n        \"evaluation\": evaluation.path,\n        \"report\"\
+              : report.path,\n        \"verdict\": verdict.path,\n        \"clean\": clean.path if clean\
+              \ else \"\",\n    }\n    facts = read_metadata(model)\n    digest, interval = facts[\"training_digest\"\
+              ], facts.get(\"interval\")\n    search, selection = facts.get(\"search\"), facts.get(\"\
+              selection\")\n    tuned = facts.get(\"threshold\")\n    plan = json.loads(split) if split\
+              \ else None\n    validate = None\n    if project and plan:\n        whole = unpack(json.loads(project))\n\
+              \        features = Features.model_validate(whole[\"features\"])\n        demands = unpack(demands)\
+              \ | {\"features\": features.names, \"numeric\": features.numeric}\n        validate = partial(validate_plain,\
+              \ paths[\"clean\"], whole, plan, tracking_uri, facts)\n    details = (interval, search,\
+              \ selection, base, tuned, plan, validate)\n    with use_artifact_server(tracking_uri):\n\
+              \        found = evaluate_plain(paths, demands, digest, champion, title, *details)\n   \
+              \ show_metrics(found, metrics)\n    show_plots(found, classification)\n    verdict.metadata.update(summarize(found))\n\
+              \    return bool(found.accepted)\n\n"
             env:
             - name: HOME
               value: /tmp

@@ -2,6 +2,7 @@
 
 import json
 
+import numpy as np
 import pandas as pd
 import pytest
 from sluice.services.kubeflow_ui.pipelines import (
@@ -10,12 +11,16 @@ from sluice.services.kubeflow_ui.pipelines import (
     build_training_pipeline,
 )
 from sluice.services.project import write_draft
+from sluice_components.evaluate.champion import load_champion
 from sluice_components.project.load import load_project
 from sluice_components.registry import connect, newest_version
+from sluice_package.history import read_history
+from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import Workspace, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
 from support.kubeflow.local_runner import use_local_kubeflow
 from support.kubeflow.metadata import pass_metadata_like_the_backend
+from support.models.stages import build_project
 
 pytestmark = [
     pytest.mark.integration,
@@ -74,3 +79,23 @@ def test_the_default_prediction_form_uses_the_trained_model(trained):
     table = pd.read_csv(form.find_output("predict-rows", "predictions"))
     assert len(table) == 569
     assert (table["prediction"] == table["diagnosis"]).mean() > 0.95
+
+
+def test_a_project_with_a_time_gets_its_history_and_its_window(tmp_path):
+    x = np.random.default_rng(0).normal(size=24 * 120)
+    slopes = np.where(np.arange(len(x)) < 24 * 85, 1, 5)
+    times = pd.date_range("2024-01-01", periods=len(x), freq="h")
+    rows = pd.DataFrame({"time": times, "x": x, "y": slopes * x})
+    rows.to_csv(tmp_path / "rows.csv", index=False)
+    split = {"method": "temporal", "holdout": 0.2}
+    project = build_project(rows, "y", time="time", split=split, refit=True, refit_window="28d")
+    (tmp_path / "sluice.yaml").write_text(
+        project.model_dump_json(by_alias=True, exclude_unset=True)
+    )
+    form = Form(tmp_path / "work")
+
+    form.run(build_training_pipeline, project_file=str(tmp_path / "sluice.yaml"))
+
+    package = ModelPackage.open(form.find_output("package", "package"))
+    assert load_champion(package.folder).model.predict(pd.DataFrame({"x": [1.0]})) > 4.9
+    assert read_history(package).origins

@@ -10,7 +10,9 @@ from sluice_package.history import read_history
 from sluice_package.package import ModelPackage
 from sluice_pipelines.result_text import format_rows
 from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.verification import make_again
+from support.models.mlflow_server import mlflow_server
 from support.models.stages import build_project
 
 pytestmark = pytest.mark.integration
@@ -55,3 +57,21 @@ def test_a_refit_forgets_the_rows_before_a_change_and_adds_one_origin(tmp_path, 
     for text in (format_rows(second, project, None), new.card):
         assert "refitted on the newest 28 days" in text
     assert make_again(new, base=tmp_path).differences == ()
+
+
+def test_a_registry_that_only_the_settings_name_provides_the_champion(tmp_path, runner):
+    split = {"method": "temporal", "holdout": 0.2}
+    project = build_project(
+        ROWS, "y", time="time", split=split, refit=True, champion={"reject": "worse"}
+    )
+    with mlflow_server(tmp_path / "mlflow") as uri:
+        for days in (20, 27):
+            ROWS[: 24 * days].to_csv(tmp_path / "rows.csv", index=False)
+            settings, work = ClusterSettings(tracking_uri=uri), tmp_path / f"work-{days}"
+            done = run_local(
+                project, base=tmp_path, workspace=work, runner=runner, settings=settings
+            )
+            set_champion(uri, done.model_name, done.version)
+
+    history = read_history(ModelPackage.open(done.built))
+    assert history.champion_recipe == history.recipe

@@ -2,11 +2,13 @@
 
 import os
 import re
+from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 from urllib.parse import quote, unquote
 
+from sluice_base.environment import override_variables
 from sluice_base.errors import CodedError
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
@@ -50,6 +52,12 @@ def find_addresses(registry: str) -> Addresses:
         own = registry.removeprefix(_OPEN_CATALOG).replace(_DATABRICKS_CATALOG, "databricks", 1)
         tracking = os.environ.get(TRACKING_URI) or own
     return Addresses(tracking=tracking, registry=registry)
+
+
+def use_artifact_server(registry: str) -> AbstractContextManager[None]:
+    """Download from a registry's server. MLflow resolves `mlflow-artifacts:` by a variable."""
+    tracking = find_addresses(registry).tracking
+    return override_variables({TRACKING_URI: tracking} if tracking.startswith("http") else {})
 
 
 def is_catalog(uri: str) -> bool:

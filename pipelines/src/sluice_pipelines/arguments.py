@@ -3,10 +3,11 @@
 This module imports no components, so that a running step can import it.
 """
 
+import json
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
-from sluice_components.parameter import pack
+from sluice_components.parameter import pack, unpack
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.estimator import Tune
 from sluice_components.project.metrics import Metric, RegressionMetric, ServingMetric
@@ -29,6 +30,17 @@ class TaskArguments(NamedTuple):
     """Empty without a search."""
     demands: dict[str, Any]
     project: dict[str, Any]
+
+    def format_history(self) -> dict[str, Any]:
+        """Return the arguments with which `evaluate` also validates at rolling origins.
+
+        The step reads the features from the project, because both lists may not fit its argument.
+        """
+        demands = {
+            k: v for k, v in unpack(self.demands).items() if k not in {"features", "numeric"}
+        }
+        texts = {"split": json.dumps(self.plan), "project": json.dumps(self.project)}
+        return {"demands": pack(demands), **texts}
 
 
 def build_arguments(project: Project) -> TaskArguments:

@@ -4,7 +4,6 @@ The project's sections are constants in the compiled pipeline, so the YAML file 
 describes what it does. Only locations, the commit and the trainer are parameters.
 """
 
-import json
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Final, NamedTuple
@@ -252,12 +251,9 @@ class _GraphBuilder(TaskList):
         # The champion may have feature views even if this project has none.
         base = {} if self._project.champion is None else {"base": self._given.base}
         if self._project.time:  # for the rolling origins and the days without labels
-            arguments |= {
-                "clean": clean,
-                "split": json.dumps(self._arguments.plan),
-                "project": json.dumps(self._arguments.project),
-                "tracking_uri": self._given.tracking_uri,
-            }
+            arguments |= {"clean": clean, **self._arguments.format_history()}
+        if self._project.time or self._project.champion:
+            arguments["tracking_uri"] = self._given.tracking_uri
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
 
     def _find_champion(self) -> str | TaskOutput:

@@ -1,8 +1,20 @@
 import json
 
+import numpy as np
+import pandas as pd
 import pytest
-from sluice_components.parameter import LONGEST, pack, packed_size, shorten_names, unpack
+from sluice_components.parameter import (
+    LONGEST,
+    LONGEST_PACKED,
+    pack,
+    packed_size,
+    shorten_names,
+    unpack,
+)
+from sluice_components.project.config import as_parameter
+from sluice_pipelines.train import training_graph
 from support.messages import assert_message
+from support.models.stages import build_project
 
 TYPED = "{{$.pipeline_job_resource_name}}"
 
@@ -44,3 +56,13 @@ def test_a_table_version_and_a_long_integer_do_not_become_floats(value):
     received = json.loads(json.dumps(pack(value)), parse_int=float)
 
     assert repr(unpack(received)) == repr(value)
+
+
+def test_no_step_of_a_wide_project_with_a_time_exceeds_the_limit_of_an_argument():
+    names = [f"f{one:08x}" for one in np.random.default_rng(0).integers(2**32, size=6000)]
+    rows = pd.DataFrame(np.eye(2, len(names) + 1), columns=[*names, "y"])
+    project = build_project(rows.assign(time=pd.Timestamp("2024-01-01")), "y", time="time")
+    assert packed_size(as_parameter(project)) <= LONGEST_PACKED
+
+    for task in training_graph(project).tasks:
+        assert len(json.dumps(task.arguments, default=str)) <= LONGEST_PACKED, task.name

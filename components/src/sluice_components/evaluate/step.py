@@ -42,7 +42,9 @@ def evaluate(
     from sluice_components.evaluate.show import show_metrics, show_plots, summarize
     from sluice_components.evaluate.stage import evaluate_plain
     from sluice_components.origins.stage import validate_plain
-    from sluice_components.parameter import read_metadata
+    from sluice_components.parameter import read_metadata, unpack
+    from sluice_components.project.features import Features
+    from sluice_components.registry_address import use_artifact_server
 
     paths = {
         "model": model.path,
@@ -60,10 +62,13 @@ def evaluate(
     plan = json.loads(split) if split else None
     validate = None
     if project and plan:
-        whole = json.loads(project)
+        whole = unpack(json.loads(project))
+        features = Features.model_validate(whole["features"])
+        demands = unpack(demands) | {"features": features.names, "numeric": features.numeric}
         validate = partial(validate_plain, paths["clean"], whole, plan, tracking_uri, facts)
     details = (interval, search, selection, base, tuned, plan, validate)
-    found = evaluate_plain(paths, demands, digest, champion, title, *details)
+    with use_artifact_server(tracking_uri):
+        found = evaluate_plain(paths, demands, digest, champion, title, *details)
     show_metrics(found, metrics)
     show_plots(found, classification)
     verdict.metadata.update(summarize(found))

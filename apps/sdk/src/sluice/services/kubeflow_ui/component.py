@@ -39,6 +39,8 @@ def prepare(
         ("plan", dict),
         ("search", dict),
         ("demands", dict),
+        ("split_json", str),
+        ("project_json", str),
         ("champion", str),
         ("title", str),
         ("refit", bool),
@@ -89,6 +91,7 @@ def train_or_tune(
 def refit_if_enabled(
     enabled: bool,
     evaluated: Input[Model],
+    evaluation: Input[Artifact],
     clean: Input[Dataset],
     train: Input[Dataset],
     split: dict[str, Any],
@@ -104,6 +107,7 @@ def refit_if_enabled(
 
     if enabled:
         paths = {"clean": clean.path, "train": train.path, "model": model.path, "rows": rows.path}
+        paths["evaluation"] = evaluation.path
         model.metadata.update(refit_plain(paths, split, plan, read_metadata(evaluated)))
     else:
         shutil.copyfile(evaluated.path, model.path)

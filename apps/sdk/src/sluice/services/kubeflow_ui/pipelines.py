@@ -163,7 +163,11 @@ def _add_training_tasks(site: Site, given: Mapping[str, Any]) -> tuple[Any, Any]
             model=trained["model"],
             train=rows["train"],
             holdout=rows["holdout"],
-            **{key: given[key] for key in ("demands", "champion", "title")},
+            clean=valid["clean"],
+            split=given["split_json"],
+            project=given["project_json"],
+            tracking_uri=site.settings.tracking_uri,
+            **{key: given[key] for key in ("demands", "champion", "title", "base")},
         ),
     )
     final = add(
@@ -171,6 +175,7 @@ def _add_training_tasks(site: Site, given: Mapping[str, Any]) -> tuple[Any, Any]
         refit_if_enabled(
             enabled=given["refit"],
             evaluated=trained["model"],
+            evaluation=evaluated["evaluation"],
             clean=valid["clean"],
             train=rows["train"],
             split=given["split"],

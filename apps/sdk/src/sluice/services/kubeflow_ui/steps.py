@@ -50,6 +50,7 @@ def prepare_training(
     Path(project_file).write_text(found.text, encoding="utf-8")
     _write_summary(summary, f"Project {project.name}", found.findings, found.text)
     arguments = build_arguments(project)
+    history = arguments.format_history() if project.time else {}
     return {
         **arguments.ingest,
         "base": found.base,
@@ -59,7 +60,9 @@ def prepare_training(
         "split": arguments.plan,
         "plan": arguments.train,
         "search": arguments.search,
-        "demands": arguments.demands,
+        "demands": history.get("demands", arguments.demands),
+        "split_json": history.get("split", ""),
+        "project_json": history.get("project", ""),
         "champion": champion,
         "title": f"{project.name}: evaluation",
         "refit": project.refit,
