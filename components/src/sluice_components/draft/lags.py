@@ -33,13 +33,14 @@ class Period:
         """Return the periods that cover a duration. 31 days are one month."""
         return max(1, math.ceil(duration / self.length - 0.1 * bool(self.months)))
 
-    def format_length(self, steps: int) -> str:
+    def format_length(self, steps: int, less: timedelta = timedelta(0)) -> str:
         """Return the shortest duration of some periods, as the project file spells it."""
         if not self.months:
-            return format_with_days(steps * self.length).replace("24h", "1d", self.length == _DAY)
+            text = format_with_days(steps * self.length - less)
+            return text.replace("24h", "1d", self.length == _DAY and not less)
         starts = np.datetime64("2001-01") + np.arange(48)
         days = (starts + steps * self.months).astype("M8[D]") - starts.astype("M8[D]")
-        return f"{days.min().astype(int)}d"
+        return format_with_days(days.min().item() - less)
 
     def name(self, steps: int) -> str:
         """Return the length of some periods for a feature's name, such as `7d` or `12mo`."""
@@ -92,6 +93,8 @@ class Lags:
     """The lags. The first is the baseline."""
     windows: tuple[int, ...]
     """The lengths of the moving averages, which end one horizon before the row."""
+    clock_change: timedelta = timedelta(0)
+    """How much closer than their periods two rows can be because of daylight saving time."""
 
     @property
     def names(self) -> list[str]:
@@ -111,7 +114,7 @@ class Lags:
             yield {
                 "name": f"lag-{self.period.name(step)}",
                 **shared,
-                "delay": length(step),
+                "delay": length(step, self.clock_change),
                 "inclusive": True,
                 "max_age": format_with_days(timedelta(seconds=math.ceil(half.total_seconds()))),
                 "latest": [self.target],
@@ -147,10 +150,12 @@ def choose_lags(target: str, times: "pd.Series[Any]", horizon: timedelta) -> Lag
     if is_yearly:  # with the newest value, this one shows the growth over a year
         steps = (baseline, baseline + season, ahead, ahead + season)
     window = max(2, season // 4 if is_yearly else season)
+    changes_clocks = period.length >= _DAY and times.dt.hour.min() < times.dt.hour.max()
     return Lags(
         target=target,
         period=period,
         horizon=ahead,
         steps=tuple(one for one in dict.fromkeys(steps) if one <= longest),
         windows=(window, 4 * window),
+        clock_change=timedelta(hours=int(changes_clocks)),
     )
