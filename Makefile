@@ -26,7 +26,7 @@ COMPUTATIONS := tests/contracts/spark tests/properties
 .DEFAULT_GOAL := help
 .PHONY: help init environments fmt lint type type-others generate version verify verify-locks snapshots demo bench fuzz wheel docs oracles clean \
 	test test-fast test-beside test-serving test-integration test-servers test-servers-beside test-computations variants share guards coverage \
-	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance library-upgrade three-nodes \
+	e2e e2e-laptop e2e-beside e2e-images e2e-stack stack production governance refits library-upgrade three-nodes \
 	integration-programs debian-programs control-plane helm parts images push \
 	kind-up kind-down stack-up node-up node-down
 
@@ -209,6 +209,9 @@ production: environments parts ## Test the examples of docs/operations/productio
 governance: environments parts ## Test a high-risk model from pull request to production on the node
 	tools/node/node build network-policies
 	$(RUN) pytest tests/e2e/test_stack_governance.py
+
+refits: environments parts ## Test three routine refits and a broken run on the node
+	$(RUN) pytest tests/e2e/test_stack_refits.py
 
 library-upgrade: environments parts ## Test a rollout between two library generations on the node; also needs Podman
 	$(RUN) pytest tests/e2e/test_stack_environments.py
