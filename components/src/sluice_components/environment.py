@@ -95,11 +95,12 @@ def _digest_files(package: str) -> dict[str, str]:
     assert spec is not None, (
         f"{package} is installed, because this file is part of it or imports it"
     )
-    assert spec.origin is not None, f"{package} has an __init__.py"
-    root = Path(spec.origin).parent
+    if spec.submodule_search_locations is None:
+        return {package: hashlib.sha256(Path(str(spec.origin)).read_bytes()).hexdigest()}
     return {
         f"{package}/{path.relative_to(root).as_posix()}": hashlib.sha256(
             path.read_bytes()
         ).hexdigest()
+        for root in map(Path, spec.submodule_search_locations)
         for path in sorted(root.rglob("*.py"))
     }

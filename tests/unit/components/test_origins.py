@@ -189,6 +189,23 @@ def test_a_library_upgrade_is_another_recipe_and_reuses_no_loss(validate, fitted
     assert second.against_champion.verdict == "Safe"
 
 
+@pytest.mark.parametrize("file", ["team_code.py", "team_code/__init__.py"])
+def test_an_edited_library_is_another_recipe_even_with_the_same_version(
+    tmp_path, monkeypatch, file
+):
+    (tmp_path / "team_code").mkdir()
+    (tmp_path / file).write_text("FACTOR = 1")
+    monkeypatch.syspath_prepend(tmp_path)
+    source = "def add(rows):\n    import absent, team_code\n    return rows * team_code.FACTOR"
+    features = {"numeric": ["x"], "function": {"name": "own.add", "source": source}}
+    project = describe(draw(9), features=features)
+    before = recipe.list_parts(project)
+    (tmp_path / "unrelated.py").touch()
+    assert recipe.list_parts(project) == before
+    (tmp_path / file).write_text("FACTOR = 0")
+    assert recipe.list_parts(project) != before
+
+
 def test_a_worse_recipe_is_harm_against_the_champions(validate):
     estimator = {"class": "sklearn.linear_model.Ridge", "parameters": {"alpha": 1e5}}
     found = validate(draw(207), champion=validate(draw()), estimator=estimator)
