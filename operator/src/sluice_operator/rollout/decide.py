@@ -151,7 +151,7 @@ def _run_rules(spec: Spec, status: Status, seen: Observation) -> RuleResult:
     result = keep_manual_pause(carry_manual_pause(status, result), seen)
     result = withhold_traffic(spec, result, seen)
     after = record_progress(spec, edited.status, end_stale_preview(result.status), seen.now)
-    after = publish_holds(spec, set_undo_target(status, after, seen.rules), seen)
+    after = publish_holds(spec, set_undo_target(updated.status, after, seen.rules), seen)
     events = (*adopted.events, *updated.events, *edited.events, *result.events)
     return replace(result, status=after, events=events)
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.message import Message
-from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.message import Message, get_code
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Event, Observation, Verdict
 
 from sluice_operator.rollout.gates import find_harmful_gate
@@ -38,10 +38,17 @@ def list_earlier_refits(status: Status, now: datetime) -> tuple[EarlierRefit, ..
     return (*follow_up.earlier, new)[:MAX_REFITS]
 
 
+def list_judged_refits(status: Status) -> tuple[EarlierRefit, ...]:
+    """Return the earlier refits, unless a change of the stable model is under way."""
+    is_trying = status.on_trial and not status.going_back and status.phase is not Phase.PROMOTING
+    is_settled = is_trying or status.phase in IDLE_PHASES
+    return status.follow_up.earlier if status.follow_up and is_settled else ()
+
+
 def update_earlier_refits(status: Status, seen: Observation) -> tuple[Status, tuple[Event, ...]]:
     """Add late labels. Harm withdraws the recipe's proof, and is undone unless it was repaired."""
     follow_up = status.follow_up
-    if follow_up is None or not follow_up.earlier or status.phase not in IDLE_PHASES:
+    if follow_up is None or not list_judged_refits(status):
         return status, ()
     refits = [_add_windows(one, seen) for one in follow_up.earlier]
     first = next((at for at, one in enumerate(refits) if _find_harm(one)), len(refits))
@@ -69,14 +76,21 @@ def update_earlier_refits(status: Status, seen: Observation) -> tuple[Status, tu
 
 
 def withdraw_on_harm(spec: Spec, status: Status, now: datetime) -> tuple[Status, tuple[Event, ...]]:
-    """Withdraw the recipe's proof if stable was promoted as a refit and is proven harmful."""
-    follow_up = status.follow_up
-    if not (follow_up and follow_up.is_refit and status.stable):
+    """Withdraw the recipe's proof if a routine refit is proven harmful, or a user undoes it.
+
+    The next run would learn from the same rows, and pass the same checks.
+    """
+    late, retreat, judged = status.follow_up, status.retreat, status.judged_revision
+    if late and late.is_refit and status.stable and (late.harm_proven or status.going_back):
+        found = "proven harmful" if late.harm_proven else "undone"
+        return _withdraw(status, now, f"The refit {status.stable.name} was {found}")
+    if not (judged and any(one.is_refit for one in status.gates.values())):
         return status, ()
-    gate = find_harmful_gate(spec, status) if status.phase is Phase.BAKING else None
-    if not (follow_up.harm_proven or (gate and status.gates[gate.name].evidence.paired)):
-        return status, ()
-    return _withdraw(status, now, f"The refit {status.stable.name} was proven harmful")
+    if (gate := find_harmful_gate(spec, status)) and status.gates[gate.name].evidence.paired:
+        return _withdraw(status, now, f"The refit {judged.name} was proven harmful")
+    if retreat and (retreat.outcome, get_code(retreat.cause)) == (Outcome.UNDONE, "UserAction"):
+        return _withdraw(status, now, f"The refit {judged.name} was undone")
+    return status, ()
 
 
 def _withdraw(status: Status, now: datetime, why: str) -> tuple[Status, tuple[Event, ...]]:

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.message import Message
-from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.phase import Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Event, GateQuery, Observation, Revision, Verdict, Window
 from sluice_judge.gates import can_tally
@@ -23,6 +23,7 @@ from sluice_operator.rollout.concerns import (
 )
 from sluice_operator.rollout.earlier_refits import (
     list_earlier_refits,
+    list_judged_refits,
     update_earlier_refits,
     withdraw_on_harm,
 )
@@ -130,13 +131,12 @@ def build_follow_up_queries(status: Status, now: datetime) -> tuple[GateQuery, .
     """Return the queries for late labels, unless they belong to the gates of the last attempt."""
     if status.follow_up and status.follow_up.split_end:
         return tuple(build_split_queries(status, now))
-    earlier = status.follow_up.earlier if status.follow_up and status.phase in IDLE_PHASES else ()
     return tuple(
         replace(one.query, cursor=one.state.cursor, mirror_percent=percent)
         for part, percent in (
             (status.follow_up, 0),
             (status.scoring, status.routing.standby_mirror),
-            *((refit, 0) for refit in earlier),
+            *((refit, 0) for refit in list_judged_refits(status)),
         )
         if part
         for one in part.gates.values()

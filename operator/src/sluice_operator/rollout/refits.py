@@ -61,7 +61,7 @@ def _check_withdrawal(status: Status, check: RefitCheck) -> RefitCheck:
     if since is None or (check.trained_until and check.trained_until >= since + PROBATION):
         return check
     why = (
-        "an earlier refit was proven harmful, so the recipe's proof is withdrawn until its data"
+        "an earlier refit was harmful or undone, so the recipe's proof is withdrawn until its data"
         f" reaches {format_time(since + PROBATION)}"
     )
     return replace(check, result=RefitResult.UNPROVEN, reason=why)

@@ -416,7 +416,7 @@ class Status:
     retried: Annotated[str, Field(exclude_if=operator.not_)] = ""
     """The revision of the last Retry, for which earlier rollbacks no longer count."""
     refits_withdrawn_at: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
-    """When a refit was proven harmful. The next promotion clears it."""
+    """When a refit was proven harmful or undone. The next promotion clears it."""
     last_action: str = ""
     history: tuple[Attempt, ...] = ()
     """Finished attempts, newest last."""

@@ -9,7 +9,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.backtest import Backtest, RefitCheck, RefitResult
 from sluice_core.clearance import Clearance
 from sluice_core.tally import ModelObjective
-from sluice_core.types import Arm, Window
+from sluice_core.types import ActionVerb, Arm, Window
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.quality import assess_quality
@@ -39,7 +39,7 @@ def draw_pairs(loss=0.0, *, per_day=24, days=70, late=30):
 class Refits(ShadowRollout):
     """The drafted steps, with one request for each poll of the gate on errors."""
 
-    def __init__(self, gate=ACCURACY, objective=BINARY, late="30d", **step):
+    def __init__(self, gate=ACCURACY, objective=BINARY, late="30d", bake="0s", **step):
         steps = [
             {"backtest": {"source": "past.csv"} | step},
             {"mirror": {"percent": 100}},
@@ -51,7 +51,7 @@ class Refits(ShadowRollout):
         plain = {
             "model": {"uri": "sim://1"},
             "strategy": {"type": "Canary", "steps": steps},
-            "rollback": {"bake": "0s"},
+            "rollback": {"bake": bake},
             "gates": [quality | {"labels": {"maturity": late}}, SLO | {"margin": "0.02"}],
         }
         self.failures, self._served = 0, None
@@ -189,6 +189,34 @@ def test_harm_of_a_replaced_refit_is_undone_unless_the_next_one_has_repaired_it(
     status = rollout.run(36 * 24, 72)
     assert status.stable == (last if repair else good)
     assert status.refits_withdrawn_at is not None
+
+
+@pytest.mark.parametrize("bake", ["0s", "48h"])
+def test_the_refit_after_a_manual_undo_needs_its_own_proof(bake):
+    rollout = Refits(bake=bake)
+    first = rollout.status.stable
+    rollout.begin(draw_pairs(0.4))
+    rollout.run(24)
+    rollout.act(ActionVerb.UNDO)
+    rollout.refit(0.4)
+    assert (rollout.status.stable, rollout.reasons.count("RecipeProofWithdrawn")) == (first, 1)
+
+
+def test_harm_in_the_shadow_of_a_routine_refit_withdraws_the_proof():
+    rollout = Refits(late="1h")
+    rollout.begin(draw_pairs(0.4, per_day=2000, days=1, late=0))
+    status = rollout.run(12)
+    assert (status.phase, status.refits_withdrawn_at is None) == ("RolledBack", False)
+
+
+def test_harm_of_a_replaced_refit_is_undone_during_the_shadow_of_another_candidate():
+    rollout = Refits()
+    good = rollout.status.stable
+    for loss in (0.4, 0.0):
+        rollout.refit(loss, per_day=100)
+    candidate = rollout.begin(draw_pairs(), RefitResult.UNUSUAL)
+    status = rollout.run(39 * 24, 72)
+    assert (status.stable, status.candidate) == (good, candidate)
 
 
 def test_harmless_refits_are_followed_until_their_labels_have_arrived():

@@ -890,7 +890,7 @@ class ModelDeploymentStatus(StatusModel):
     retried: Word = ""
     """The revision of the last Retry, for which earlier rollbacks no longer count."""
     refits_withdrawn_at: Instant | None = None
-    """When a refit was proven harmful, which withdrew the proof of its recipe."""
+    """When a refit was proven harmful or undone, which withdrew the proof of its recipe."""
     last_action: Line = ""
     """The last executed RolloutAction."""
     gates: tuple[GateStatus, ...] = Field(
