@@ -7,17 +7,27 @@ import numpy as np
 import pandas as pd
 import pytest
 from sluice.services.project import write_draft
+from sluice_components.dataset import write_frame
+from sluice_components.origins.stage import validate_history
+from sluice_components.split_plan import parse_plan
+from sluice_package.objective import Goal, Objective
 from sluice_components.errors import ComponentError, ProjectError
 from sluice_components.evaluate.baseline import build_column_baseline, check_baseline
 from sluice_components.evaluation_report import CheckState, Evaluation
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
+from sluice_components.predict.job import BatchJob, Locations, ModelChoice
+from sluice_components.predict.stage import predict
 from sluice_components.project.checks import BaselineCheck
+from sluice_components.project.estimator import Estimator
+from sluice_components.project.features import Features
 from sluice_components.project.load import load_project
+from sluice_components.project.source import Source
+from sluice_components.train.stage import train
 from sluice_package.predictor import Predictor
 from sluice_pipelines.arguments import build_arguments
-from support.models.stages import run_stages
+from support.models.stages import build_project, run_stages
 
 SIZES = {"kiosk": 20, "shop": 400, "market": 8000, "mall": 160_000}
 
@@ -177,3 +187,79 @@ def test_growing_series_of_any_size_beat_the_baseline_and_get_their_own_width(tm
     widths = (held["upper"] - held["lower"]) / held["sales"]
     assert is_covered.groupby(held["store"]).mean().min() > 0.75
     assert widths.groupby(held["store"]).mean().max() < 0.5
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("freq", "horizon", "ahead"), [("D", "7d", 7), ("MS", "90d", 3)], ids=["daily", "monthly"]
+)
+def test_rows_beyond_the_horizon_are_rejected(tmp_path, freq, horizon, ahead):
+    rows = build_rows(100, freq)
+    last = rows["day"][89]
+    project, _ = draft(tmp_path, rows[rows["day"] <= last], horizon=horizon)
+    package = run_stages(project, None, tmp_path)
+    # Future rows without a value do not extend the history, and a gap in one series is allowed.
+    known = rows.assign(sales=rows["sales"].where(rows["day"] <= last)).drop(89)
+    known.to_csv(tmp_path / "rows.csv", index=False)
+    rows[rows["day"] > last].to_csv(tmp_path / "next.csv", index=False)
+    job = BatchJob(
+        model=ModelChoice(uri=str(package.folder)),
+        source=Source(path=str(tmp_path / "next.csv")),
+        target=str(tmp_path / "forecast.csv"),
+    )
+
+    report = predict(job, Locations(base=str(tmp_path)))
+
+    found = pd.read_csv(job.target, parse_dates=["day"])
+    assert list(found["prediction"].notna()) == list(found["day"] <= rows["day"][89 + ahead])
+    assert not [name for name in found if name.startswith("sluice:")]
+    (reason,) = report.reasons
+    assert "day: is beyond the forecast horizon" in reason
+    assert f"rows.csv ends on {last:%F};" in reason
+
+
+def fit_lags(rows, lags):
+    features = Features(numeric=lags, lags=lags, dates=["day"])
+    estimator = Estimator.model_validate(
+        {
+            "class": "sklearn.ensemble.HistGradientBoostingRegressor",
+            "parameters": {"max_iter": 20, "loss": "absolute_error"},
+        }
+    )
+    return train(rows, features=features, target="sales", estimator=estimator, seed=0).model
+
+
+def test_a_smooth_series_follows_its_newest_lag_instead_of_the_baseline():
+    random = np.random.default_rng(0)
+    newest = random.uniform(50, 150, 400)
+    rows = pd.DataFrame({"day": pd.Timestamp("2021-01-01"), "season": 100.0, "newest": newest})
+    model = fit_lags(rows.assign(sales=newest + random.normal(0, 0.5, 400)), ["season", "newest"])
+    found = model.predict(rows[:3].assign(newest=[60, 200, np.nan]))
+    np.testing.assert_allclose(found[:2], [60, 200], rtol=0.02)
+    assert 50 < found[2] < 150
+    assert model.predict(rows[:1].assign(season=np.nan, newest=60)) == pytest.approx(60, rel=0.02)
+
+
+@pytest.mark.parametrize(("days", "expected"), [(200, 100), (400, 50)])
+def test_a_forecast_uses_the_month_only_after_a_whole_year(days, expected):
+    rows = pd.DataFrame({"day": pd.date_range("2021-01-01", periods=days), "lag": 100.0})
+    model = fit_lags(rows.assign(sales=np.where(rows["day"].dt.month == 3, 50.0, 100)), ["lag"])
+    assert model.predict(rows[70:71]) == pytest.approx(expected, abs=10)
+
+
+def test_a_passed_baseline_check_reports_the_metric_of_its_rule():
+    truth = np.arange(200.0)
+    said = RegressionPredictions(truth=truth, predicted=truth + 1)
+    baseline = build_column_baseline(pd.Series(truth + 2, name="last"), said)
+    rule = BaselineCheck(metric="mean_absolute_error", column="last", confidence=0)
+    metrics = {"mean_absolute_error": 1.0, "root_mean_squared_error": 1.0}
+    assert "mean_absolute_error 1 vs. 2" in check_baseline(said, baseline, metrics, rule).reason
+
+
+def test_a_monthly_table_is_not_told_to_retrain_weekly(tmp_path):
+    rows = build_rows(30, "MS").drop(columns="store").assign(x=1.0)
+    project = build_project(rows, "sales", time="day", refit=True)
+    write_frame(rows, tmp_path / "clean")
+    plan = parse_plan(build_arguments(project).plan)
+    found = validate_history(str(tmp_path / "clean"), project, plan, Objective(goal=Goal.AMOUNT))
+    assert found.choice.reasons[-1].startswith("Retrain when new rows arrive, about every 31 days")

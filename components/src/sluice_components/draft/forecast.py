@@ -24,7 +24,6 @@ from sluice_components.table.read import iter_table
 
 _KEYS: Final = {Use.NUMBER: "numeric", Use.CATEGORY: "categorical", Use.DATE: "dates"}
 _UNKNOWN: Final = "it may not be known in advance"
-_CALENDAR: Final = "\n  calendar: auto  # past periods show whether the trend and the month help"
 _SETTINGS: Final = """\
 # each prediction comes with an interval that covers this share of values
 target: {{column: {target}, task: regression, interval: 0.9{floor}}}
@@ -34,8 +33,8 @@ entity: {row}
 quality: {{unique: [{row}]}}
 
 features:
-{features}{calendar}
-  # the model learns the change from the first of these, relative to the size of each series
+{features}
+  # the model learns the change from these, relative to the size of each series
   lags: {lags}
 
 split: {{method: temporal, holdout: 0.2}}
@@ -226,7 +225,6 @@ def _write_settings(
         time=quote(row[-1]),
         row=write_value(row),
         features="\n".join(f"  {key}: {write_value(one)}" for key, one in used.items() if one),
-        calendar="" if lags.period.months else _CALENDAR,
         lags=write_value(lags.names),
         loss="squared_error" if is_sparse else "absolute_error",
         metric="root_mean_squared_error" if is_sparse else "mean_absolute_error",

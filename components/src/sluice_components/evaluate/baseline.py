@@ -155,7 +155,7 @@ def check_baseline(
         return CheckResult(name="baseline", state=CheckState.FAILED, reason=shortfall)
     intervals, baseline = dict(_compare(said, constant)), constant.measure(metrics).metrics
     worse = [metric for metric, interval in intervals.items() if interval.high < 0]
-    first = next(iter(intervals), None)
+    first = rule.metric if rule and rule.metric in intervals else next(iter(intervals), None)
     names: list[str] = [*worse] or [first or next(iter(baseline))]
     state = CheckState.WARNING
     if worse:

@@ -15,6 +15,8 @@ from sluice_components.ingest.columns import find_padded_categories
 from sluice_components.personal import HIDDEN
 from sluice_components.table.convert import Converted, find_deciding_key
 
+REFUSAL: Final = "sluice:refusal"
+"""An optional column with the reason why a row has no valid features."""
 _SHOWN_LENGTH: Final = 60
 _SHOWN_CATEGORIES: Final = 20
 _NOT_OF_TYPE: Final = {
@@ -71,6 +73,10 @@ def check_rows(
         first = None if column.personal else pc.first(unreadable).as_py()
         if first and (key := find_deciding_key(first, column.type)):
             refusals.hints[column.name] = f"{first[:_SHOWN_LENGTH]!r} was rejected; {key}"
+    if REFUSAL in cells:
+        reasons = cells[REFUSAL].values
+        for row in pc.indices_nonzero(reasons.is_valid()).to_pylist():
+            refusals.add_row(row, reasons[row].as_py())
     table = pa.table(checked)
     positions = np.delete(np.arange(len(table)), list(refusals.by_row))
     sound = table.take(positions) if refusals.by_row else table

@@ -16,6 +16,7 @@ from sluice_components.dataset import content_digest
 from sluice_components.errors import JoinError, SourceError
 from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.source_file import join_address
+from sluice_components.predict.contract_check import REFUSAL
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.config import Join
@@ -69,7 +70,7 @@ class InputReader:
         rows.require_columns(
             sorted(needed - omitted), "which the model's project uses as a join key"
         )
-        self._title = rows.title
+        self._title, self._refusal = rows.title, training.name_feature_column(REFUSAL)
         self._types = {name: types[name] for name in sorted(needed)}
         stated = training.inherit_cells(source)
         evidence = collect_evidence(partial(_map_pieces, rows), self._types, stated)
@@ -103,6 +104,8 @@ class InputReader:
             texts = cells[name].values  # noqa: PD011 - Arrow
             if pa.types.is_string(texts.type):
                 cells[name] = replace(cells[name], values=self._restorers[name].match(texts))
+        if self._refusal in piece.schema.names:
+            cells[REFUSAL] = Converted(values=piece[self._refusal], unreadable=piece[self._refusal])
         return cells
 
     def _convert_column(self, piece: pa.Table, name: str) -> Converted:

@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final, Self
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import AliasPath, BaseModel, ConfigDict, Field
 from sluice_package.learned_texts import find_learned_texts
 from sluice_package.package import ModelPackage
 from sluice_package.portable.spelling import find_spelling
@@ -44,6 +44,7 @@ class TrainingSource(BaseModel):
     columns: tuple[Column, ...] = Field(default=(), alias="schema")
     target: Target | None = None
     subject: str | None = None
+    lags: tuple[str, ...] = Field(default=(), validation_alias=AliasPath("features", "lags"))
     packaged_views: PackagedViews | None = None
     digest: str = ""
     """The digest of the package."""

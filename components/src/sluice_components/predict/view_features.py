@@ -1,16 +1,19 @@
 """Computes the features of a model's views for a batch, as they were known at each row's time."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, nullcontext
 from dataclasses import replace
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import chain
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 from sluice_base.text import Text
 from sluice_features.definition import ViewSpec
 from sluice_features.sql.buckets import prepare_history
+from sluice_features.sql.events import quote_column, quote_table
 from sluice_features.sql.history import ROW
 from sluice_features.sql.session import SqlSession
 from sqlglot import exp
@@ -23,6 +26,7 @@ from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.events import ARROW_TYPES, load_events
 from sluice_components.ingest.views.history import open_session
 from sluice_components.ingest.views.packaged import parse_views
+from sluice_components.predict.contract_check import REFUSAL
 from sluice_components.predict.inputs import InputReader
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.source import SourceRows
@@ -57,11 +61,18 @@ def join_features(
             digests.append(content_digest(features.select(names)))
         for name in names:
             piece = piece.append_column(training.name_feature_column(name), features[name])
+        if horizon and time and time in reader.names:
+            times = reader.convert(piece)[time].values.cast(ARROW_TYPES["timestamp"])  # noqa: PD011 - Arrow
+            reasons = pc.if_else(pc.greater(times, horizon[0]), f"{time}: {horizon[1]}", None)
+            piece = piece.append_column(training.name_feature_column(REFUSAL), reasons)
         return piece
 
     engine = rows.pieces.engine
     with nullcontext(engine) if engine else open_session() as session, convert_feature_errors():
         events = [_load(session, *view, base) for view in zip(sources, specs, strict=True)]
+        loaded = zip(sources, specs, events, strict=True)
+        limits = (_list_horizons(session, *view, training.lags) for view in loaded)
+        horizon = min(chain.from_iterable(limits), default=None)
         session.add_batches(_ROWS, _read_keys(rows, reader, specs, time, now))
         take = _stream_features(session, specs, events)
         pieces = rows.pieces.derive((append(one, take(len(one))) for one in rows.pieces), stack)
@@ -90,6 +101,24 @@ def _load(session: SqlSession, source: Source, spec: ViewSpec, base: str) -> str
             ),
             code=error.code,
         ) from None
+
+
+def _list_horizons(
+    session: SqlSession, source: Source, spec: ViewSpec, events: str, lags: Sequence[str]
+) -> Iterator[tuple[datetime, str]]:
+    """Yield the time after which no series has one of these lags, and the reason for users."""
+    if not (spec.time and spec.max_age):
+        return
+    for column in (one.column for one in spec.latest if one.name in lags):
+        query = exp.select(exp.Max(this=quote_column(spec.time))).from_(quote_table(events))
+        known = query.where(quote_column(column).is_(exp.null()).not_())
+        if end := session.read(known).read_all()[0].cast(ARROW_TYPES["timestamp"])[0].as_py():
+            reason = (
+                f"is beyond the forecast horizon, because {source.title} ends on"
+                f" {str(end).removesuffix(' 00:00:00')}; append its newest rows, or draft the"
+                " project with a longer horizon"
+            )
+            yield end + timedelta(microseconds=spec.delay + spec.max_age), reason
 
 
 def _read_keys(

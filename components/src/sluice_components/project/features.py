@@ -103,8 +103,9 @@ class Features(Section):
     lags: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
     """For a forecast: the `numeric` features that are earlier values of the target, or their means.
 
-    The estimator learns the change from the first known one, relative to their mean size.
+    The estimator learns the change from their weighted sum, relative to their mean size.
     Prediction intervals then grow with the prediction, and `dates` have no day count or year.
+    They have a month only if the rows span over a year.
     """
     text: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
     """Free-text columns, encoded by word frequency (TF-IDF)."""

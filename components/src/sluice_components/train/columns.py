@@ -36,7 +36,7 @@ _FIRST_DAY: Final = pd.Timestamp("2000-01-01")
 """The epoch from which days are counted."""
 _CALENDAR: Final = ("dt.year", "dt.month", "dt.day_of_week")
 _HOUR: Final = "dt.hour"
-_SEASONS: Final = pd.Timedelta(days=548)
+_SEASONS, _YEAR = pd.Timedelta(days=548), pd.Timedelta(days=365)
 _TOPICS: Final = 50
 """Number of SVD components per text column, for estimators that need dense input."""
 _LOOKED_AT: Final = 10_000
@@ -96,7 +96,9 @@ def plan_columns(inputs: pd.DataFrame, features: Features) -> ColumnPlan:
         many=many,
         timed=frozenset(name for name in features.dates if _has_time_of_day(inputs[name])),
         seasonal=frozenset(
-            n for n in features.dates if inputs[n].max() > inputs[n].min() + _SEASONS
+            name
+            for name in features.dates
+            if inputs[name].max() > inputs[name].min() + (_YEAR if features.lags else _SEASONS)
         ),
         words=words,
         width=int(sum(sizes[name] for name in encoded)) + sum(one.size for one in words),

@@ -149,7 +149,7 @@ def _build_other_columns(
     has_trend = not (is_cyclic or plan.features.lags)  # lags already follow the trend
     yield "days", finish(build_day_steps()), list(plan.features.dates) if has_trend else []
     for place, name in enumerate(plan.features.dates):
-        has_month = not is_cyclic or name in plan.seasonal
+        has_month = has_trend or name in plan.seasonal
         steps = build_calendar_steps(
             is_timed=name in plan.timed, has_year=has_trend, has_month=has_month
         )
