@@ -57,6 +57,14 @@ def change(fault, count=NEW):
     return pd.concat([ROWS[:-count], fault(ROWS[-count:])])
 
 
+def rewrite(fault, start, end):
+    return pd.concat([ROWS[: 24 * start], fault(ROWS[24 * start : 24 * end]), ROWS[24 * end :]])
+
+
+def flip(rows):
+    return rows.assign(y=1 - rows["y"])
+
+
 def train(rows, folder, latest=None, **sections):
     timed = {"time": "time", "refit": True, "split": {"method": "temporal", "holdout": 0.2}}
     project = build_project(rows, "y", **timed | sections)
@@ -89,8 +97,10 @@ def serve(ledger, package, rows):
 def check(stable, tmp_path):
     """Train on a table, and return the check that the backtest has stored for the operator."""
 
-    def run(rows, live=None, deployed="2024-05-06T00:00:00Z", **sections):
-        candidate = train(rows, tmp_path, read_history(stable), **sections)
+    def run(rows, live=None, deployed="2024-05-06T00:00:00Z", source=None, gates=(), **sections):
+        candidate = train(rows, tmp_path, **{"latest": read_history(stable)} | sections)
+        if source is not None:
+            source.to_csv(tmp_path / "rows.csv", index=False)
         status = {"phase": "Healthy", "stable": {"name": "churn-a", "uri": str(stable.folder)}}
         first = {"number": 1, "revision": status["stable"], "outcome": "Promoted", "cause": ""}
         status["history"] = [first | {"peakWeight": 100, "endedAt": deployed}]
@@ -99,7 +109,7 @@ def check(stable, tmp_path):
         with closing(SqliteLedger(tmp_path / "ledger.db", now.timestamp)) as ledger:
             if live is not None:
                 serve(ledger, stable, live[-NEW:])
-            spec = Spec.model_validate(SPEC)
+            spec = Spec.model_validate(SPEC | {"gates": gates})
             place = Place(body=body, spec=spec, registry="", ledger=ledger, actor="ann", now=now)
             options = BacktestOptions(project=tmp_path / "sluice.yaml")
             model = ModelChoice(uri=str(candidate.folder))
@@ -140,6 +150,56 @@ def test_a_fault_in_the_new_rows_is_unusual_even_without_labels_in_the_ledger(ch
 def test_a_table_that_does_not_continue_that_of_stable_is_unusual(check, rows, reason):
     found = check(rows)
     assert (found.result, reason in found.reason) == ("Unusual", True)
+
+
+@pytest.mark.parametrize(
+    ("rows", "options", "reason"),
+    [
+        (rewrite(flip, 0, 21), {}, "differ from"),
+        (rewrite(flip, 14, 28)[72:], {}, "differ from"),
+        (rewrite(flip, 40, 50)[72:], {"latest": None}, "cannot be compared"),
+        (
+            pd.concat([flip(ROWS[:800]).assign(time=ROWS["time"] - timedelta(hours=800)), ROWS]),
+            {},
+            "rows from before 2024-01-01",
+        ),
+    ],
+    ids=["oldest rows", "sliding table", "other periods", "backfill"],
+)
+def test_no_change_of_old_rows_escapes_the_comparison(check, rows, options, reason):
+    found = check(rows, ROWS, **options)
+    assert (found.result, reason in found.reason) == ("Unusual", True)
+
+
+@pytest.mark.parametrize("fault", ["shuffled labels", "leaked column", "lost feature"])
+def test_correct_new_rows_do_not_excuse_a_fault_in_the_weeks_before(check, fault):
+    assert check(rewrite(FAULTS[fault], DAYS - 24, DAYS - 1), ROWS).result == "Unusual"
+
+
+@pytest.mark.parametrize(
+    "rows",
+    [
+        ROWS[24 * 10 :],
+        rewrite(lambda rows: rows.assign(y=rows["y"] ^ (rows.index % 50 == 0)), 105, 126),
+    ],
+    ids=["expired rows", "corrected labels"],
+)
+def test_ordinary_changes_of_old_rows_are_routine(check, rows):
+    assert check(rows, ROWS).result == "Routine"
+
+
+@pytest.mark.parametrize("fault", ["shuffled labels", "leaked column"])
+def test_a_correct_source_does_not_excuse_a_model_from_a_broken_copy(check, fault):
+    found = check(change(FAULTS[fault]), ROWS, source=ROWS)
+    assert (found.result, "another table" in found.reason) == ("Unusual", True)
+
+
+@pytest.mark.parametrize(("delay", "result"), [("0s", "Unproven"), ("14d", "Routine")])
+def test_a_proof_must_wait_for_labels_as_long_as_the_gates(check, delay, result):
+    gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "role": "Objective"}
+    found = check(ROWS, ROWS, gates=[gate | {"labels": {"maturity": "14d"}}], label_delay=delay)
+    assert found.result == result
+    assert ("`label_delay: 14d`" in found.reason) == (result == "Unproven")
 
 
 def test_the_ledger_reveals_wrong_labels_that_stay_within_the_usual_range(check):

@@ -6,7 +6,7 @@ Drift changes both results alike, while a fault in the table changes only the fi
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date
 from typing import Final
 
@@ -28,6 +28,7 @@ _CHANCE: Final = 0.95
 _MATCHED: Final = 0.7
 """The share of a day's scores that must match. By chance, at most about 37% do."""
 _MAX_CORRECTED: Final = 0.05
+_BINARY: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,6 +40,8 @@ class NewRows:
     """Whether live requests of the same days, with their own labels, had the same loss."""
     lacks_labels: bool = False
     """Whether the ledger has no labels, although the deployment served on those days."""
+    losses: pd.DataFrame = field(default_factory=pd.DataFrame)
+    """Stable's loss on each row, indexed by day. The columns are metrics of a `History`."""
 
 
 def read_served(ledger: MonitoringStore, deployment: str, revisions: Sequence[str]) -> pd.DataFrame:
@@ -94,7 +97,14 @@ def compare_new_rows(rows: ScoredRows, served: pd.DataFrame, revisions: Sequence
         _compare([one[part] for one in tables], served, is_numeric=is_numeric) for part in parts
     )
     labels = _check_labels(pd.concat(one[known] for one in tables), served, is_numeric=is_numeric)
-    return NewRows((*labels, *whole.problems, *newest.problems), newest.matches_ledger)
+    own = tables[0][known].set_index("day")
+    losses = _compute_losses(own, is_numeric=is_numeric)
+    named = {"mean absolute error": losses, "mean squared error": losses**2}
+    if not is_numeric:
+        named = {"error rate": (own["prediction"] != own["label"]).astype(float)}
+        named |= {"Brier score": losses} if own["label"].nunique() <= _BINARY else {}
+    problems = (*labels, *whole.problems, *newest.problems)
+    return NewRows(problems, newest.matches_ledger, losses=pd.DataFrame(named))
 
 
 def _check_labels(table: pd.DataFrame, served: pd.DataFrame, *, is_numeric: bool) -> Iterator[str]:

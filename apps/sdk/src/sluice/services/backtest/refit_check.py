@@ -8,8 +8,11 @@ from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, date, datetime, time, timedelta
 from functools import cache, partial
 from math import sqrt
+from statistics import fmean
 from typing import Final
 
+import pandas as pd
+from sluice_core.api.scalars import format_with_days
 from sluice_core.backtest import RefitCheck, RefitResult
 from sluice_package.history import Cause, ColumnSummary, Finding, History, Origin, RowSummary
 
@@ -18,16 +21,21 @@ from sluice.services.backtest.new_rows import NewRows
 _MIN_ROWS_KEPT: Final = 0.75
 _LATE_ROWS: Final = timedelta(days=28)
 """Rows and labels may still be added to or corrected in the newest part of a table."""
+_DELAY_SLACK: Final = timedelta(days=7)
 _CHANGE_FACTOR, _MIN_CHANGE = 1.5, 0.02
 _SHARE_SLACK: Final = 0.1
 _SCALE_FACTOR, _UNIT_FACTOR = 2, 8
 """A spread can leave its range by the first factor through drift, but hardly by the second."""
 _VOLUME_FACTOR, _LOSS_FACTOR, _LEAK_FACTOR = 1.5, 1.25, 1.5
 _MANY_VALUES: Final = 10
+_MIN_COVERED: Final = 0.7
 
 
 def check_refit(
-    stable: History | None, new: History, score_new_rows: Callable[[datetime, date], NewRows]
+    stable: History | None,
+    new: History,
+    score_new_rows: Callable[[datetime, date], NewRows],
+    maturity: timedelta = timedelta(0),
 ) -> RefitCheck:
     """Compare the candidate's record with stable's.
 
@@ -35,6 +43,7 @@ def check_refit(
         stable: The record of the stable model, if it has one.
         new: The record of the candidate.
         score_new_rows: Tests the stable model on the table's rows from a time up to a day.
+        maturity: How long the deployment's gates wait for a label.
     """
     if stable is None or stable.last_day is None or stable.recipe != new.recipe:
         changes = ", ".join(new.list_changes(stable)) if stable else ""
@@ -44,14 +53,16 @@ def check_refit(
     earlier = [one for one in stable.origins if one.loss is not None]
     if why := next(_check_table(stable, new), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
-    if not (new.proof.favours_change and earlier):
-        why = new.proof.message if earlier else "the stable model has no validated refits"
-        why = f"its recipe is not proven: {why.removesuffix('.')}"
+    why = "" if new.proof.favours_change else new.proof.message.removesuffix(".")
+    if maturity > timedelta(seconds=new.label_delay_seconds) + _DELAY_SLACK:
+        why = f"past fits used labels too early; set `label_delay: {format_with_days(maturity)}`"
+    if why or not earlier:
+        why = f"its recipe is not proven: {why or 'the stable model has no validated refits'}"
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
     since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
     assert new.last_day is not None
     score = cache(partial(score_new_rows, since, new.last_day))
-    if why := next(_check_new_rows(earlier, new, score), ""):
+    if why := next(_check_new_rows(stable, new, score), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     if score().lacks_labels:
         why = "the ledger has no labels that could confirm its table or undo a harmful refit"
@@ -83,20 +94,30 @@ def _check_table(stable: History, new: History) -> Iterator[str]:
         yield f"its table has shrunk from {stable.known_rows:,} to {new.known_rows:,} labelled rows"
     if new.proof.cause is Cause.REWRITTEN_ROWS:
         yield new.proof.message.removesuffix(".")
+    if not (stable.periods and new.periods):
+        return
     # Training checks this against the champion, which need not be stable. If the oldest rows have
-    # expired, the features of the next ones can have lost their history.
-    digests = {(one.start, one.end): one.digest for one in new.periods[len(new.periods) // 4 + 1 :]}
+    # expired, the next ones can have lost rows and the history of their features.
+    first, start = stable.periods[0].start, new.periods[0].start
+    if start < first:
+        yield f"its table has rows from before {first}, where stable's table begins"
+    intact = start + (new.periods[-1].end - start) / 4 * (start > first)
     settled = stable.last_day - _LATE_ROWS - timedelta(seconds=new.label_delay_seconds)
-    for one in (one for one in stable.periods if one.end <= settled):
-        if digests.get((one.start, one.end), one.digest) != one.digest:
-            yield f"the rows from {one.start} to {one.end} differ from those in stable's table"
+    known = {(one.start, one.end): one.labels_digest.split("-") for one in new.periods}
+    for one in (x for x in stable.periods if x.end <= settled and x not in new.periods):
+        (rows, labels), now = one.labels_digest.split("-"), known.get((one.start, one.end))
+        if one.start >= intact or (now and now[0] == rows and now[1] != labels):
+            how = "differ from" if now else "have changed, or cannot be compared with"
+            yield f"the rows from {one.start} to {one.end} {how} those in stable's table"
 
 
-def _check_new_rows(
-    earlier: Sequence[Origin], new: History, score: Callable[[], NewRows]
-) -> Iterator[str]:
-    """Yield how the newest rows differ. Drift that the ledger has seen too is no fault."""
-    origins, known = _list_untested(earlier, new), [one.data for one in earlier]
+def _check_new_rows(stable: History, new: History, score: Callable[[], NewRows]) -> Iterator[str]:
+    """Yield how new and revised rows differ. The ledger can confirm drift only in the new ones."""
+    earlier = [one for one in stable.origins if one.loss is not None]
+    changed = [one for one in stable.periods if one not in new.periods]
+    revised = [x for x in new.origins if any(x.start < y.end and y.start < x.end for y in changed)]
+    revised = [one for one in revised if one not in stable.origins]
+    origins, known = [*revised, *_list_untested(earlier, new)], [one.data for one in earlier]
     parts = {f"the rows from {one.start} to {one.end}": one.data for one in origins}
     parts |= {"the newest rows": new.newest} if new.newest else {}
     for name, rows in parts.items():
@@ -106,7 +127,20 @@ def _check_new_rows(
     if not scored.matches_ledger:
         for name, rows in parts.items():
             yield from (f"in {name}, {one}" for one in _list_shifts(known, rows))
-        yield from filter(None, (_check_loss(earlier, one) for one in origins))
+    for one in origins:
+        if (why := _check_loss(earlier, one)) and (one in revised or not scored.matches_ledger):
+            yield why
+        elif why and _contradicts_source(one, scored.losses, new.metric):
+            yield f"it seems to be trained on another table than the project's source: {why}"
+
+
+def _contradicts_source(origin: Origin, table: pd.DataFrame, metric: str) -> bool:
+    """The ledger confirms only the source as it is now, where stable must have a similar loss."""
+    start, end = ((one - date(1970, 1, 1)).days for one in (origin.start, origin.end))
+    losses = table[(table.index >= start) & (table.index < end)].get(metric, ())
+    own = [one for one in (origin.loss, origin.older_loss) if one is not None]
+    is_covered = len(losses) >= _MIN_COVERED * origin.data.rows
+    return is_covered and not min(own) / _LEAK_FACTOR <= fmean(losses) <= max(own) * _LEAK_FACTOR
 
 
 def _list_untested(earlier: Sequence[Origin], new: History) -> list[Origin]:

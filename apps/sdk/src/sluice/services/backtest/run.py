@@ -134,7 +134,8 @@ def run_backtest(
         rows = _score_largest(list(_list_sources(job, options, place, trial.status.deployment)))
         if place.spec.retraining and options.project and (history := read_history(candidate)):
             score = partial(_score_new_rows, job, options.project, place, trial.status)
-            trial = replace(trial, refit=check_refit(read_history(stable), history, score))
+            check = check_refit(read_history(stable), history, score, trial.maturity)
+            trial = replace(trial, refit=check)
     rows = replace(
         rows, source=options.title or rows.source, anchor_problem=problem or rows.anchor_problem
     )
