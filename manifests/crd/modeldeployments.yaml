@@ -4711,7 +4711,8 @@ spec:
                 type: string
                 maxLength: 128
               refitsWithdrawnAt:
-                description: When a refit was proven harmful, which withdrew the proof of its recipe.
+                description: When a refit was proven harmful or undone, which withdrew the proof of its
+                  recipe.
                 type: string
                 format: date-time
               lastAction:

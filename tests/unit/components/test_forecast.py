@@ -8,15 +8,13 @@ import pandas as pd
 import pytest
 from sluice.services.project import write_draft
 from sluice_components.dataset import write_frame
-from sluice_components.origins.stage import validate_history
-from sluice_components.split_plan import parse_plan
-from sluice_package.objective import Goal, Objective
 from sluice_components.errors import ComponentError, ProjectError
 from sluice_components.evaluate.baseline import build_column_baseline, check_baseline
 from sluice_components.evaluation_report import CheckState, Evaluation
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
+from sluice_components.origins.stage import validate_history
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
 from sluice_components.project.checks import BaselineCheck
@@ -24,7 +22,9 @@ from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
 from sluice_components.project.load import load_project
 from sluice_components.project.source import Source
+from sluice_components.split_plan import parse_plan
 from sluice_components.train.stage import train
+from sluice_package.objective import Goal, Objective
 from sluice_package.predictor import Predictor
 from sluice_pipelines.arguments import build_arguments
 from support.models.stages import build_project, run_stages

@@ -80,19 +80,18 @@ def choose_variant(variants: Sequence[Variant], origins: Sequence[Origin]) -> tu
 
 
 def build_choice(
-    variants: Sequence[Variant], origins: Sequence[Origin], proofs: Sequence[Finding]
+    variants: Sequence[Variant], origins: Sequence[Origin], proofs: Sequence[Finding], spacing: int
 ) -> Choice:
-    """Return the settings of this run's final fit, and the schedule, given each origin's proof."""
+    """Return the final fit's settings and the schedule, for rows that are `spacing` days apart."""
     variant, reasons = variants[0], []
     if len(variants) > 1:
         variant, why = choose_variant(variants, origins)
         reasons.append(f"The final fit uses {variant}, because {why}.")
     days, why = _choose_schedule(proofs)
+    when = f"when new rows arrive, about every {spacing} days"
+    reasons.append(f"Retrain {when if spacing > days else f'every {days} days, because {why}'}.")
     return Choice(
-        window_days=variant.days,
-        calendar=variant.calendar,
-        every_days=days,
-        reasons=(*reasons, f"Retrain every {days} days, because {why}."),
+        window_days=variant.days, calendar=variant.calendar, every_days=days, reasons=tuple(reasons)
     )
 
 

@@ -100,7 +100,7 @@ def validate_history(
         proof=obstacle or proofs[-1],
         against_champion=change,
         champion_recipe=champion.recipe if champion else "",
-        choice=build_choice(list_variants(project), origins, proofs),
+        choice=build_choice(list_variants(project), origins, proofs, timeline.spacing),
         known_rows=timeline.count(timeline.start, end),
         last_day=timeline.last_day,
         newest=timeline.summarize(newest, end, has_classes=objective.goal is not Goal.AMOUNT),

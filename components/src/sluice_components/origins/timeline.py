@@ -5,6 +5,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import date, timedelta
 from itertools import pairwise
+from statistics import median_low
 from typing import Any, Final, Self
 
 import pandas as pd
@@ -80,6 +81,11 @@ class Timeline:
     def end(self) -> date:
         """The day after the last complete one. An export can stop at any time of day."""
         return self.last_day + DAY * bool((self.times == self.times.dt.normalize()).all())
+
+    @property
+    def spacing(self) -> int:
+        """The median number of days from one day with rows to the next."""
+        return median_low([(b - a).days for a, b in pairwise(self.days.index)] or [1])
 
     def select(self, start: date, end: date) -> pd.DataFrame:
         """Return the rows from `start` until before `end`."""

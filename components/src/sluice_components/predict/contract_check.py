@@ -74,7 +74,7 @@ def check_rows(
         if first and (key := find_deciding_key(first, column.type)):
             refusals.hints[column.name] = f"{first[:_SHOWN_LENGTH]!r} was rejected; {key}"
     if REFUSAL in cells:
-        reasons = cells[REFUSAL].values
+        reasons = cells[REFUSAL].values  # noqa: PD011 - Arrow
         for row in pc.indices_nonzero(reasons.is_valid()).to_pylist():
             refusals.add_row(row, reasons[row].as_py())
     table = pa.table(checked)

@@ -62,7 +62,7 @@ def join_features(
         for name in names:
             piece = piece.append_column(training.name_feature_column(name), features[name])
         if horizon and time and time in reader.names:
-            times = reader.convert(piece)[time].values.cast(ARROW_TYPES["timestamp"])  # noqa: PD011 - Arrow
+            times = reader.convert(piece)[time].values.cast(ARROW_TYPES["timestamp"])
             reasons = pc.if_else(pc.greater(times, horizon[0]), f"{time}: {horizon[1]}", None)
             piece = piece.append_column(training.name_feature_column(REFUSAL), reasons)
         return piece
