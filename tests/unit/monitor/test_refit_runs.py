@@ -35,6 +35,15 @@ def test_a_doubtful_refit_in_its_shadow_does_not_block_the_next_run(refit, optio
     assert bool(world.launcher.running) == is_replaced
 
 
+@pytest.mark.parametrize(("maturity", "is_replaced"), [("1h", False), ("30d", True)])
+def test_a_shadow_blocks_no_run_before_the_ledger_can_confirm_a_drift(maturity, is_replaced):
+    world = shadow("Unusual", superseded=3)
+    gate = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "role": "Objective"}
+    world.set_spec(gates=[gate | {"labels": {"maturity": maturity}}])
+    world.advance(days=8)
+    assert bool(world.launcher.running) == is_replaced
+
+
 @pytest.mark.parametrize(("outcome", "days"), [("Promoted", 28), ("RolledBack", 7)])
 def test_only_a_promoted_run_chooses_the_automatic_interval(outcome, days):
     world = RetrainingWorld(schedule="auto")

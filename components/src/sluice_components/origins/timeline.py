@@ -85,7 +85,7 @@ class Timeline:
     @property
     def spacing(self) -> int:
         """The median number of days from one day with rows to the next."""
-        return median_low([(b - a).days for a, b in pairwise(self.days.index)] or [1])
+        return int(median_low([(b - a).days for a, b in pairwise(self.days.index)] or [1]))
 
     def select(self, start: date, end: date) -> pd.DataFrame:
         """Return the rows from `start` until before `end`."""

@@ -65,6 +65,13 @@ class Observation:
     """The runs of the deployment, oldest first."""
     incident: Incident | None
     now: datetime
+    maturity: timedelta = timedelta(0)
+    """How long the gates wait for a label."""
+
+    @property
+    def is_new(self) -> bool:
+        """Whether the first runs that can see labels of the deployment are still to come."""
+        return self.now < self.created_at + self.maturity + 2 * timedelta(days=AUTO_DAYS)
 
     @property
     def started(self) -> list[Run]:
@@ -94,7 +101,7 @@ def find_deployment_wait(seen: Observation) -> str:
         return "spec.retraining.suspend is set"
     if seen.rollout.observed_generation < seen.generation:
         return "the operator has not processed the deployment's latest spec yet"
-    if not (is_replaceable(seen.rollout) or _find_outdated_run(seen)):
+    if not (is_replaceable(seen.rollout, is_new=seen.is_new) or _find_outdated_run(seen)):
         return f"a rollout is in progress{_describe_pause(seen)}"
     return ""
 
@@ -124,7 +131,7 @@ def _find_other_run(seen: Observation, run: Run | None) -> str:
             return f"run {other.name} is training"
         is_open = other.status.state is TrainingState.SUCCEEDED and not other.status.verdict
         is_open = is_open and other is not _find_outdated_run(seen)
-        if is_open and not has_undecided_model(other.status, seen.rollout):
+        if is_open and not has_undecided_model(other.status, seen.rollout, is_new=seen.is_new):
             text = f"the rollout of {other.status.model} from run {other.name} has not ended"
             return f"{text}{_describe_pause(seen)}"
     return ""

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
+from sluice_core.api.gate import Labels
 from sluice_core.api.incident import Incident, TimelineEntry
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.server import get_model_uri
@@ -298,6 +299,7 @@ def _is_configured(deployment: Object) -> bool:
 def _observe(
     deployment: Object, runs: Sequence[Run], incident: Incident | None, now: datetime
 ) -> Observation:
+    labels = filter(None, (one.get("labels") for one in deployment["spec"].get("gates") or ()))
     return Observation(
         name=name_of(deployment),
         retraining=Retraining.model_validate(deployment["spec"].get("retraining") or {}),
@@ -308,6 +310,7 @@ def _observe(
         runs=runs,
         incident=incident,
         now=now,
+        maturity=max((Labels.model_validate(one).maturity for one in labels), default=timedelta(0)),
     )
 
 

@@ -34,32 +34,38 @@ def find_version(rollout: ModelDeploymentStatus, revision: RevisionStatus | None
     return next((one.uri for one in pinned if one.name == revision.name), revision.uri)
 
 
-def is_undecided(rollout: ModelDeploymentStatus) -> bool:
+def is_undecided(rollout: ModelDeploymentStatus, *, is_new: bool = False) -> bool:
     """Return whether a rollout is paused without a verdict, or is that of a doubtful refit."""
     is_paused = rollout.pause is not None and rollout.pause.reason in _UNDECIDED_PAUSES
-    return is_paused or _is_doubtful_refit(rollout)
+    return is_paused or _is_doubtful_refit(rollout, is_new=is_new)
 
 
-def _is_doubtful_refit(rollout: ModelDeploymentStatus) -> bool:
-    """The next run may be routine again. If several are not, one needs the time for its proof."""
+def _is_doubtful_refit(rollout: ModelDeploymentStatus, *, is_new: bool) -> bool:
+    """The next run may be routine again. If several are not, one needs the time for its proof.
+
+    Runs of a new deployment do not count, because its ledger cannot confirm a drift yet.
+    """
     if rollout.backtest is None or rollout.backtest.refit not in _DOUBTFUL or rollout.manual_pause:
         return False
     promoted = [one.code for one in rollout.history if one.outcome == Outcome.PROMOTED]
     if rollout.backtest.refit == RefitResult.UNPROVEN and PROMOTED_AS_REFIT not in promoted[-1:]:
         return False  # the next run would probably lack the proof too, and start without labels
-    outcomes = [one.outcome for one in rollout.history[-MAX_REPLACED:]]
+    outcomes = [one.outcome for one in rollout.history[-MAX_REPLACED:] if not is_new]
     is_due = outcomes == [Outcome.SUPERSEDED] * MAX_REPLACED and rollout.pause is None
     return rollout.candidate is not None and not (rollout.traffic.peak_weight or is_due)
 
 
-def has_undecided_model(run: TrainingRunStatus, rollout: ModelDeploymentStatus) -> bool:
+def has_undecided_model(
+    run: TrainingRunStatus, rollout: ModelDeploymentStatus, *, is_new: bool = False
+) -> bool:
     """Return whether the run's model is the candidate of such a rollout."""
-    return is_undecided(rollout) and find_version(rollout, rollout.candidate) == run.model
+    is_own = find_version(rollout, rollout.candidate) == run.model
+    return is_own and is_undecided(rollout, is_new=is_new)
 
 
-def is_replaceable(rollout: ModelDeploymentStatus) -> bool:
+def is_replaceable(rollout: ModelDeploymentStatus, *, is_new: bool = False) -> bool:
     """Return whether a new model would interrupt no rollout, or only an undecided one."""
-    return rollout.phase in RESTING_PHASES or is_undecided(rollout)
+    return rollout.phase in RESTING_PHASES or is_undecided(rollout, is_new=is_new)
 
 
 def find_verdict(
