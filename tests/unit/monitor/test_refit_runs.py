@@ -1,6 +1,7 @@
 """When the next run starts after a refit."""
 
 import pytest
+from support.kube.memory_api_server import BEGINNING
 from support.monitor.retraining_world import RetrainingWorld
 
 
@@ -22,6 +23,10 @@ def shadow(refit: str, *, superseded: int = 0, **status) -> RetrainingWorld:
         ("Unproven", {}, False),
         ("Unproven", {"history": [{"outcome": "Promoted", "code": "PromotedAsRefit"}]}, True),
         ("Unusual", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, True),
+        ("Unproven", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, True),
+        ("Routine", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, True),
+        ("Excluded", {"phase": "Paused", "pause": {"reason": "TradeOff"}}, False),
+        ("Routine", {"phase": "Paused", "pause": {"reason": "Approval"}}, False),
         ("Routine", {}, False),
         ("Excluded", {}, False),
         ("Unusual", {"superseded": 3}, False),
@@ -42,6 +47,14 @@ def test_a_shadow_blocks_no_run_before_the_ledger_can_confirm_a_drift(maturity, 
     world.set_spec(gates=[gate | {"labels": {"maturity": maturity}}])
     world.advance(days=8)
     assert bool(world.launcher.running) == is_replaced
+
+
+def test_a_shadow_without_a_proof_is_replaced_when_the_recipe_counts_again():
+    world = shadow("Unproven", refitsWithdrawnAt=f"{BEGINNING:%FT%TZ}")
+    world.advance(days=21)
+    assert not world.launcher.running
+    world.advance(days=2)
+    assert world.launcher.running
 
 
 @pytest.mark.parametrize(("outcome", "days"), [("Promoted", 28), ("RolledBack", 7)])

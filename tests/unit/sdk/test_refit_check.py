@@ -239,3 +239,18 @@ def test_an_inconclusive_recipe_counts_only_if_its_refits_did_better(stable, los
     found = check_refit(old, new, lambda *_: NewRows())
     assert found.result == result
     assert ("could be chance" in found.reason) == (result == "Routine")
+
+
+@pytest.mark.parametrize(("share", "result"), [(0.02, "Routine"), (0.3, "Unusual")])
+def test_only_a_rare_class_may_be_absent_for_a_week(stable, share, result):
+    def relabel(rows, **shares):
+        labels = rows.labels.model_copy(update={"shares": shares, "distinct": len(shares)})
+        return rows.model_copy(update={"labels": labels})
+
+    old = read_history(stable)
+    usual = [{"data": relabel(one.data, no=1 - share, yes=share)} for one in old.origins]
+    origins = [one.model_copy(update=data) for one, data in zip(old.origins, usual, strict=True)]
+    old = old.model_copy(update={"origins": origins})
+    later = {"last_day": old.last_day + timedelta(days=7), "newest": relabel(old.newest, no=1.0)}
+    found = check_refit(old, old.model_copy(update=later), lambda *_: NewRows(matches_ledger=True))
+    assert found.result == result

@@ -9,7 +9,7 @@ from datetime import timedelta
 
 from sluice_core.api.metric import BURST_METRICS, LABEL_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Spec
-from sluice_core.backtest import RefitCheck, RefitResult
+from sluice_core.backtest import PROBATION, RefitCheck, RefitResult
 from sluice_core.text import format_time
 from sluice_core.types import Observation
 from sluice_judge.backtest import MIN_LIVE_PAIRS, bound_change, count_pairs
@@ -19,8 +19,6 @@ from sluice_operator.rollout.status import GateState, Status
 
 PATIENCE = timedelta(hours=18)
 """How long all analysis steps of a refit together wait for more traffic."""
-PROBATION = timedelta(days=28)
-"""After proven harm, a recipe must be proven on this much newer data before it counts again."""
 
 
 def get_refit(status: Status) -> RefitCheck | None:

@@ -2,7 +2,7 @@
 
 import operator
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Annotated
 
@@ -14,6 +14,8 @@ WAITING = "WaitingForBacktest"
 """The status code of a backtest step that has no result yet."""
 PROMOTED_AS_REFIT = "PromotedAsRefit"
 """The code of the outcome of a promotion that rests on the recipe's proof."""
+PROBATION = timedelta(days=28)
+"""After proven harm, a recipe must be proven on this much newer data before it counts again."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -13,7 +13,7 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.retraining import AUTO_SCHEDULE, Retraining, Trigger
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingRunSpec, TrainingState
-from sluice_core.backtest import RefitResult
+from sluice_core.backtest import PROBATION, RefitResult
 from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_time
 from sluice_pipelines.kubeflow.cron import find_next_time
@@ -107,22 +107,26 @@ def find_deployment_wait(seen: Observation) -> str:
 
 
 def _find_outdated_run(seen: Observation) -> Run | None:
-    """Return the run whose model is still a shadow, although it predates the proof of a decay.
+    """Return the run whose model is still a shadow, although it predates a decay or a new proof.
 
     With late labels, a shadow can take months. It would then pass on predictions from before the
     decay, and close the incident without having learned the change.
     """
-    if seen.rollout.phase != Phase.SHADOWING or find_alarm(seen) is not Cause.DECAY:
+    candidate = find_version(seen.rollout, seen.rollout.candidate)
+    run = next((run for run in reversed(seen.started) if run.status.model == candidate), None)
+    if seen.rollout.phase != Phase.SHADOWING or not (trained_at := run and run.status.started_at):
         return None
-    assert seen.incident is not None
-    status, candidate = seen.incident.status, find_version(seen.rollout, seen.rollout.candidate)
+    is_unproven = seen.rollout.backtest and seen.rollout.backtest.refit == RefitResult.UNPROVEN
+    since, wait = seen.rollout.refits_withdrawn_at, PROBATION + seen.maturity + timedelta(days=1)
+    if is_unproven and since and trained_at < since + wait <= seen.now:
+        return run
+    if seen.incident is None or find_alarm(seen) is not Cause.DECAY:
+        return None
+    status = seen.incident.status
     alarms = (one.at for one in status.timeline if one.reason in _SIGNALS[Trigger.DECAY])
     found_at = next(alarms, status.opened_at)
-    run = next((run for run in reversed(seen.started) if run.status.model == candidate), None)
-    trained_at = run.status.started_at if run else None
-    is_unproven = seen.rollout.backtest and seen.rollout.backtest.refit == RefitResult.UNPROVEN
     age = timedelta(hours=1) if is_unproven else OUTDATED_AFTER
-    return run if found_at and trained_at and found_at - trained_at >= age else None
+    return run if found_at and found_at - trained_at >= age else None
 
 
 def _find_other_run(seen: Observation, run: Run | None) -> str:

@@ -45,14 +45,17 @@ def _is_doubtful_refit(rollout: ModelDeploymentStatus, *, is_new: bool) -> bool:
 
     Runs of a new deployment do not count, because its ledger cannot confirm a drift yet.
     """
-    if rollout.backtest is None or rollout.backtest.refit not in _DOUBTFUL or rollout.manual_pause:
+    refit = rollout.backtest.refit if rollout.backtest else ""
+    if not (refit and rollout.candidate) or rollout.manual_pause or rollout.traffic.peak_weight:
         return False
+    if rollout.pause and rollout.pause.reason == "TradeOff":
+        return refit != RefitResult.EXCLUDED
     promoted = [one.code for one in rollout.history if one.outcome == Outcome.PROMOTED]
-    if rollout.backtest.refit == RefitResult.UNPROVEN and PROMOTED_AS_REFIT not in promoted[-1:]:
+    if refit == RefitResult.UNPROVEN and PROMOTED_AS_REFIT not in promoted[-1:]:
         return False  # the next run would probably lack the proof too, and start without labels
     outcomes = [one.outcome for one in rollout.history[-MAX_REPLACED:] if not is_new]
     is_due = outcomes == [Outcome.SUPERSEDED] * MAX_REPLACED and rollout.pause is None
-    return rollout.candidate is not None and not (rollout.traffic.peak_weight or is_due)
+    return refit in _DOUBTFUL and not is_due
 
 
 def has_undecided_model(

@@ -14,6 +14,7 @@ from typing import Final
 import pandas as pd
 from sluice_core.api.scalars import format_with_days
 from sluice_core.backtest import RefitCheck, RefitResult
+from sluice_core.text import format_count
 from sluice_package.history import Cause, ColumnSummary, Finding, History, Origin, RowSummary
 
 from sluice.services.backtest.new_rows import NewRows
@@ -27,7 +28,7 @@ _SHARE_SLACK: Final = 0.1
 _SCALE_FACTOR, _UNIT_FACTOR = 2, 8
 """A spread can leave its range by the first factor through drift, but hardly by the second."""
 _VOLUME_FACTOR, _LOSS_FACTOR, _LEAK_FACTOR = 1.5, 1.25, 1.5
-_MANY_VALUES: Final = 10
+_MANY_VALUES, _MIN_EXPECTED = 10, 20
 _MIN_COVERED: Final = 0.7
 
 
@@ -166,10 +167,13 @@ def _list_defects(known: Sequence[RowSummary], rows: RowSummary) -> Iterator[str
         yield f"{rows.duplicates:.0%} of the rows are duplicates"
     for name, before, column in _list_columns(known, rows):
         fewest = min(*(one.distinct for one in before), rows.rows // _MANY_VALUES)
+        rarer = [(1 - max(one.shares.values())) * rows.rows for one in before if one.shares]
+        if rarer and min(rarer) < _MIN_EXPECTED:  # a rare class can be absent for a week
+            fewest = 1
         if column.missing > max(one.missing for one in before) + noise:
             yield f"{name} is missing in {column.missing:.0%} of the rows"
         elif column.distinct < min(fewest, 2) or column.distinct * _UNIT_FACTOR < fewest:
-            yield f"{name} has only {column.distinct} distinct values"
+            yield f"{name} has only {format_count(column.distinct, 'distinct value')}"
         elif _has_other_spread(before, column, _UNIT_FACTOR):
             yield f"{name} seems to have another unit"
 
