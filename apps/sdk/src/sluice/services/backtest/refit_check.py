@@ -141,7 +141,8 @@ def _contradicts_source(origin: Origin, table: pd.DataFrame, metric: str) -> boo
     losses = table[(table.index >= start) & (table.index < end)].get(metric, ())
     own = [one for one in (origin.loss, origin.older_loss) if one is not None]
     is_covered = len(losses) >= _MIN_COVERED * origin.data.rows
-    return is_covered and not min(own) / _LEAK_FACTOR <= fmean(losses) <= max(own) * _LEAK_FACTOR
+    factor = _LEAK_FACTOR**2 if "squared" in metric else _LEAK_FACTOR
+    return is_covered and not min(own) / factor <= fmean(losses) <= max(own) * factor
 
 
 def _list_untested(earlier: Sequence[Origin], new: History) -> list[Origin]:
