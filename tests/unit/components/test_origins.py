@@ -125,6 +125,10 @@ def test_a_routine_run_adds_one_origin_with_two_fits(validate, fitted, expired):
     assert len(fitted) == 2
 
 
+def test_rows_that_expire_within_the_first_day_are_not_rewritten_rows(validate):
+    assert validate(draw(207)[5:], champion=validate(draw())).proof.verdict == "Safe"
+
+
 @pytest.mark.parametrize("column", ["x", "y"])
 def test_rewritten_rows_are_measured_again_and_prove_nothing(validate, column):
     first, rows = validate(draw()), draw(207)

@@ -180,9 +180,10 @@ def test_correct_new_rows_do_not_excuse_a_fault_in_the_weeks_before(check, fault
     "rows",
     [
         ROWS[24 * 10 :],
+        ROWS[5:],
         rewrite(lambda rows: rows.assign(y=rows["y"] ^ (rows.index % 50 == 0)), 105, 126),
     ],
-    ids=["expired rows", "corrected labels"],
+    ids=["expired rows", "expired hours", "corrected labels"],
 )
 def test_ordinary_changes_of_old_rows_are_routine(check, rows):
     assert check(rows, ROWS).result == "Routine"

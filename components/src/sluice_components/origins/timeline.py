@@ -115,7 +115,10 @@ class Timeline:
         """
         if not earlier.periods or self.start < earlier.periods[0].start:
             return self.start
-        has_expired = self.start > earlier.periods[0].start
+        oldest = earlier.periods[0]
+        has_expired = (
+            self.start > oldest.start or self.count(oldest.start, oldest.end) < oldest.rows
+        )
         first = self.start + (self.end - self.start) / 4 * has_expired
         for old in earlier.periods:
             new = self.describe_period(old.start, old.end)

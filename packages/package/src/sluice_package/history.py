@@ -59,6 +59,11 @@ class Period(_Record):
     labels_digest: str
     """It covers only times and labels, so it is equal for recipes with other features."""
 
+    @property
+    def rows(self) -> int:
+        """The number of rows, with which each digest begins."""
+        return int(self.digest.partition("-")[0])
+
 
 class Origin(_Record):
     """One simulated refit, and its mean losses on the rows from `start` until before `end`."""

@@ -102,12 +102,14 @@ def _check_table(stable: History, new: History) -> Iterator[str]:
     first, start = stable.periods[0].start, new.periods[0].start
     if start < first:
         yield f"its table has rows from before {first}, where stable's table begins"
-    intact = start + (new.periods[-1].end - start) / 4 * (start > first)
+    has_expired = start > first or new.periods[0].rows < stable.periods[0].rows
+    intact = start + (new.periods[-1].end - start) / 4 * has_expired
     settled = stable.last_day - _LATE_ROWS - timedelta(seconds=new.label_delay_seconds)
-    known = {(one.start, one.end): one.labels_digest.split("-") for one in new.periods}
+    known = {(one.start, one.end): one for one in new.periods}
     for one in (x for x in stable.periods if x.end <= settled and x not in new.periods):
-        (rows, labels), now = one.labels_digest.split("-"), known.get((one.start, one.end))
-        if one.start >= intact or (now and now[0] == rows and now[1] != labels):
+        now = known.get((one.start, one.end))
+        is_relabelled = now and now.rows == one.rows and now.labels_digest != one.labels_digest
+        if one.start >= intact or is_relabelled:
             how = "differ from" if now else "have changed, or cannot be compared with"
             yield f"the rows from {one.start} to {one.end} {how} those in stable's table"
 
