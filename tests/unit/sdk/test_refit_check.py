@@ -1,7 +1,7 @@
 """The backtest step tells a routine refit from a broken run. All models are really trained."""
 
 from contextlib import closing
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from functools import partial
 
 import numpy as np
@@ -254,4 +254,28 @@ def test_only_a_rare_class_may_be_absent_for_a_week(stable, share, result):
     old = old.model_copy(update={"origins": origins})
     later = {"last_day": old.last_day + timedelta(days=7), "newest": relabel(old.newest, no=1.0)}
     found = check_refit(old, old.model_copy(update=later), lambda *_: NewRows(matches_ledger=True))
+    assert found.result == result
+
+
+@pytest.mark.parametrize(
+    ("factors", "cause", "result"),
+    [
+        ([2, 2, 0.9, 2], None, "Routine"),
+        ([2, 2], None, "Unproven"),
+        ([9, 0.9, 0.9, 0.9], None, "Unproven"),
+        ([1.1, 1.1, 1.1, 0.1], None, "Unproven"),
+        ([2, 2, 2, 2], "FitFailed", "Unproven"),
+    ],
+)
+def test_a_recipe_without_a_gain_may_replace_a_fit_that_it_keeps_beating(
+    stable, factors, cause, result
+):
+    old = read_history(stable)
+    proof = old.proof.model_copy(update={"verdict": None, "loss": 0.01, "cause": cause})
+    new = old.model_copy(update={"proof": proof, "last_day": old.last_day + timedelta(days=7)})
+    losses = pd.concat(
+        pd.Series(one.loss * factor, [(one.start - date(1970, 1, 1)).days] * one.data.rows)
+        for one, factor in zip(old.origins[::-1], factors, strict=False)
+    )
+    found = check_refit(old, new, lambda *_: NewRows(losses=losses.to_frame(old.metric)))
     assert found.result == result

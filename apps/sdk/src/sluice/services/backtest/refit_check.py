@@ -15,7 +15,7 @@ import pandas as pd
 from sluice_core.api.scalars import format_with_days
 from sluice_core.backtest import RefitCheck, RefitResult
 from sluice_core.text import format_count
-from sluice_package.history import Cause, ColumnSummary, Finding, History, Origin, RowSummary
+from sluice_package.history import Cause, ColumnSummary, History, Origin, RowSummary
 
 from sluice.services.backtest.new_rows import NewRows
 
@@ -29,7 +29,7 @@ _SCALE_FACTOR, _UNIT_FACTOR = 2, 8
 """A spread can leave its range by the first factor through drift, but hardly by the second."""
 _VOLUME_FACTOR, _LOSS_FACTOR, _LEAK_FACTOR = 1.5, 1.25, 1.5
 _MANY_VALUES, _MIN_EXPECTED = 10, 20
-_MIN_COVERED: Final = 0.7
+_MIN_COVERED, _MIN_PERIODS = 0.7, 3
 
 
 def check_refit(
@@ -54,15 +54,16 @@ def check_refit(
     earlier = [one for one in stable.origins if one.loss is not None]
     if why := next(_check_table(stable, new), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
-    why = "" if new.proof.favours_change else new.proof.message.removesuffix(".")
+    since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
+    assert new.last_day is not None
+    score = cache(partial(score_new_rows, since, new.last_day))
+    record = _describe_record(new, score)
+    why = "" if record else new.proof.message.removesuffix(".")
     if maturity > timedelta(seconds=new.label_delay_seconds) + _DELAY_SLACK:
         why = f"past fits used labels too early; set `label_delay: {format_with_days(maturity)}`"
     if why or not earlier:
         why = f"its recipe is not proven: {why or 'the stable model has no validated refits'}"
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
-    since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
-    assert new.last_day is not None
-    score = cache(partial(score_new_rows, since, new.last_day))
     if why := next(_check_new_rows(stable, new, score), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     if score().lacks_labels:
@@ -71,19 +72,32 @@ def check_refit(
     change = _CHANGE_FACTOR * max(one.change or 0.0 for one in earlier)
     return RefitCheck(
         result=RefitResult.ROUTINE,
-        reason=_describe_record(new.proof),
+        reason=record,
         trained_until=datetime.combine(new.last_day, time(), UTC),
         max_change=change + _MIN_CHANGE * bool(earlier[-1].data.labels.shares),
     )
 
 
-def _describe_record(proof: Finding) -> str:
+def _describe_record(new: History, score: Callable[[], NewRows]) -> str:
+    """Return the evidence that a refit is better than keeping stable, or "" if there is none."""
+    proof, chance = new.proof, "although that could be chance"
     if proof.verdict == "Safe":
         return f"was no worse than an older fit in {proof.wins} of {proof.periods} periods"
-    return (
-        f"had {-(proof.loss or 0.0):.1%} less loss than an older fit in {proof.periods} periods,"
-        " although that could be chance"
-    )
+    if proof.favours_change:
+        gain = -(proof.loss or 0.0)
+        return f"had {gain:.1%} less loss than an older fit in {proof.periods} periods, {chance}"
+    if proof.cause or proof.verdict == "Harm":
+        return ""
+    # Refits that gain nothing on average must still replace a fit that has aged badly.
+    pairs = [
+        (one.loss, kept)
+        for one in new.origins
+        if one.loss is not None and (kept := _find_stable_loss(one, score().losses, new.metric))
+    ]
+    wins = sum(refit < kept for refit, kept in pairs)
+    if wins < max(_MIN_PERIODS, len(pairs) / 2) or sum(refit - kept for refit, kept in pairs) >= 0:
+        return ""
+    return f"had less loss than the previous model in {wins} of {len(pairs)} periods, {chance}"
 
 
 def _check_table(stable: History, new: History) -> Iterator[str]:
@@ -139,12 +153,17 @@ def _check_new_rows(stable: History, new: History, score: Callable[[], NewRows])
 
 def _contradicts_source(origin: Origin, table: pd.DataFrame, metric: str) -> bool:
     """The ledger confirms only the source as it is now, where stable must have a similar loss."""
+    loss = _find_stable_loss(origin, table, metric)
+    own = [one for one in (origin.loss, origin.older_loss) if one is not None]
+    factor = _LEAK_FACTOR**2 if "squared" in metric else _LEAK_FACTOR
+    return loss is not None and not min(own) / factor <= loss <= max(own) * factor
+
+
+def _find_stable_loss(origin: Origin, table: pd.DataFrame, metric: str) -> float | None:
+    """Return stable's mean loss in the period, unless it has learned too many of those rows."""
     start, end = ((one - date(1970, 1, 1)).days for one in (origin.start, origin.end))
     losses = table[(table.index >= start) & (table.index < end)].get(metric, ())
-    own = [one for one in (origin.loss, origin.older_loss) if one is not None]
-    is_covered = len(losses) >= _MIN_COVERED * origin.data.rows
-    factor = _LEAK_FACTOR**2 if "squared" in metric else _LEAK_FACTOR
-    return is_covered and not min(own) / factor <= fmean(losses) <= max(own) * factor
+    return fmean(losses) if len(losses) >= _MIN_COVERED * origin.data.rows else None
 
 
 def _list_untested(earlier: Sequence[Origin], new: History) -> list[Origin]:
