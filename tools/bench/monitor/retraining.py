@@ -198,8 +198,11 @@ def list_broken_runs(replay: Warehouse, report: HistoryReport, objective: Object
         row["ends"] = " ".join(one.reason for one in ends if one.type != "started")
         if run.model:
             stable = served["model"][served["time"].dt.tz_localize(UTC) < at].iloc[-1]
-            outputs = (site.load(uri).predict(rows).outputs for uri in (run.model, stable))
-            new, old = (_score(objective, site.labels[rows], one["prediction"]) for one in outputs)
+            models = [site.load(uri) for uri in (run.model, stable)]
+            for model in models:  # compare them on the rows that neither rejects
+                rows = rows[model.predict(rows).inputs.index]
+            outputs = (model.predict(rows).outputs["prediction"] for model in models)
+            new, old = (_score(objective, site.labels[rows], one) for one in outputs)
             row["loss / stable"] = round(new / old, 2)
         found.append(row)
     return found
