@@ -5,8 +5,8 @@ unexport PYTHONDONTWRITEBYTECODE
 UV := .uv/bin/uv
 RUN := $(UV) run --frozen --no-sync
 OWN_LOCKS := packages/serving packages/serving-v1
-# those environments keep the Python of the images if UV_PYTHON selects another one for the workspace
-IMAGE_PYTHON := $(if $(findstring 3.11,$(UV_PYTHON)),,UV_PYTHON=3.11)
+# those environments have the Python of the images, which Seldon's runtimes limit to this version
+IMAGE_PYTHON := UV_PYTHON=3.11
 # a unit that has moved leaves a folder with only bytecode, so look for the marker of its package
 UNITS := $(foreach marker,$(wildcard */src/*/py.typed */*/src/*/py.typed),$(firstword $(subst /src/, ,$(marker))))
 SOURCES := $(addsuffix /src,$(filter-out $(OWN_LOCKS),$(UNITS)))

@@ -2,7 +2,7 @@
 # Install uv into .uv/ using only Python. On Debian, install python3-venv first if it is missing.
 # Any Python 3 will do, because uv finds or downloads the version in .python-version.
 set -eu
-uv_version=0.13.9
+uv_version=0.14.1
 python=${PYTHON:-python3}
 
 if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then

@@ -516,7 +516,7 @@ front:
     # Image repository.
     repository: envoyproxy/envoy
     # Image tag. Defaults to the chart's appVersion. `latest` is rejected.
-    tag: v1.40.0
+    tag: v1.40.2
     # Image digest. If set, it is used instead of the tag.
     digest: ''
     # Image pull policy.

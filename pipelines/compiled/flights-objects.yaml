@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-7cfb0d5d0a4f
+  name: train-flights-late-403e1106af81
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-7cfb0d5d0a4f
+  displayName: train-flights-late-403e1106af81
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1417,7 +1417,7 @@ spec:
             isOptional: true
             parameterType: STRING
     schemaVersion: 2.1.0
-    sdkVersion: kfp-2.17.0
+    sdkVersion: kfp-2.17.3
   platformSpec:
     platforms:
       kubernetes:

@@ -1437,7 +1437,7 @@ root:
         isOptional: true
         parameterType: STRING
 schemaVersion: 2.1.0
-sdkVersion: kfp-2.17.0
+sdkVersion: kfp-2.17.3
 ---
 platforms:
   kubernetes:

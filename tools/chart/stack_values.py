@@ -70,7 +70,7 @@ class Gateway(Part):
     """Create the Deployment and Service `RELEASE-gateway`."""
     replicas: Count = 1
     """Number of gateway replicas."""
-    image: Image = Image(repository="envoyproxy/envoy", tag="v1.40.0")
+    image: Image = Image(repository="envoyproxy/envoy", tag="v1.40.2")
     """Envoy image, version 1.34 or later."""
     enforce: bool = True
     """Enforce each deployment's `access`, `fallback` and `outputs`, as configured by the operator.

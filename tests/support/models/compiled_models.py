@@ -50,7 +50,8 @@ def draw_orders(rows: int, seed: int = 0) -> pd.DataFrame:
             "shop": [f"shop {number}" for number in random.integers(0, 30, rows)],
             "floor": random.integers(-1, 4, rows),
             "member": pd.array(random.random(rows) < 0.5, dtype="boolean"),
-            "ordered": np.datetime64("2019-01-01", "us") + random.integers(0, 10**14, rows),
+            "ordered": np.datetime64("2019-01-01", "us")
+            + random.integers(0, 10**14, rows) * np.timedelta64(1, "us"),
             "note": [" ".join(random.choice(words, size)) for size in random.integers(0, 6, rows)],
         }
     )

@@ -13,7 +13,7 @@ from pathlib import Path
 
 REQUIREMENTS = Path(__file__).with_name("requirements.txt")
 UV = Path(__file__).resolve().parents[3] / ".uv" / "bin" / "uv"
-JAVA_VERSIONS = ("17", "21")
+JAVA_VERSIONS = ("17", "21", "25")
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "sluice" / "spark"
 
 
@@ -26,17 +26,17 @@ def find_spark() -> Path:
 
 @cache
 def find_java() -> Path:
-    """Return JAVA_HOME: the system's Java if Spark supports it, or else an installed Java 17."""
+    """Return JAVA_HOME: the system's Java if Spark supports it, or else one that this installs."""
     if home := _find_system_java():
         return home
     if shutil.which("micromamba"):
-        folder = install_once(CACHE / "java-17", lambda to: install_with_conda(to, "openjdk=17"))
+        folder = install_once(CACHE / "java-25", lambda to: install_with_conda(to, "openjdk=25"))
         return folder / "lib" / "jvm"
     if os.geteuid() == 0 and shutil.which("apt-get"):
         subprocess.run(["apt-get", "update", "-qq"], check=False)
         subprocess.run(["apt-get", "install", "-y", "-qq", "openjdk-17-jre-headless"], check=True)
         return next(Path("/usr/lib/jvm").glob("java-17-openjdk-*"))
-    raise RuntimeError("Spark needs Java 17 or 21: put `java` or `micromamba` in PATH")
+    raise RuntimeError("Spark needs Java 17, 21 or 25: put `java` or `micromamba` in PATH")
 
 
 def _find_system_java() -> Path | None:

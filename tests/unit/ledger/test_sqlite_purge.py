@@ -47,7 +47,7 @@ sqlite_scrub.scrub(pathlib.Path(sys.argv[1]), 10)
 
 
 def connect(file):
-    connection = sqlite3.connect(file, 10, isolation_level=None)
+    connection = sqlite3.connect(file, timeout=10, isolation_level=None)
     connection.executescript("PRAGMA secure_delete = OFF; PRAGMA synchronous = OFF")
     return closing(connection)
 

@@ -128,11 +128,8 @@ enter_module() { # enter_module MODULE
   # these carry little load, so build time matters more than inlining
   # the standard library keeps the flags of etcd, so that it is compiled only once
   [ "$1" != services ] || GOFLAGS="'-gcflags=all=-l -dwarf=false' -gcflags=std=-dwarf=false"
-  if [ "$1" = add-ons ]; then
-    # these need a newer Go, which the go command fetches; disabling optimisation speeds up the build
-    GOTOOLCHAIN=go$(sed -n 's/^go //p' go.mod)
-    export GOTOOLCHAIN GOFLAGS="'-gcflags=all=-N -l -dwarf=false'"
-  fi
+  # the add-ons are large, and disabling optimisation speeds up their build
+  [ "$1" != add-ons ] || GOFLAGS="'-gcflags=all=-N -l -dwarf=false'"
 }
 
 build_key() { # build_key MODULE: hash everything that affects the binary
@@ -154,7 +151,7 @@ stage_source() { # stage_source PROGRAM: enter a copy of the module, with Promet
   [[ $1 == prom* ]] || return 0
   local upstream=github.com/prometheus/prometheus copy=$BIN/.$1.source
   go mod download "$upstream" || return
-  rm -rf "$copy" && cp -r . "$copy" && cd "$copy" && mkdir "$1" &&
+  rm -rf "$copy" && cp -R . "$copy" && cd "$copy" && mkdir "$1" &&
     install -m 644 "$(go list -m -f '{{.Dir}}' "$upstream")/cmd/$1"/*.go "$1" &&
     sed -i "s#$upstream/plugins#sluice.dev/node/services/discovery#" "$1"/*.go
 }

@@ -14,7 +14,7 @@ scratch_image() { # scratch_image REFERENCE BINARY: load it into the node unless
   local digest folder
   digest=$(sha256sum <"$2" | cut -c1-64)
   [ "$(cat "$STATE/loaded/${1//[:\/]/-}" 2>/dev/null)" = "$digest" ] &&
-    containers images ls -q | grep -qxF "$1" && return
+    containers images ls -q | grep -xF "$1" >/dev/null && return
   folder=$(new_folder)
   scratch_layer "$2" "$folder/layer"
   scratch_archive "$1" "$(basename "$2")" "$folder"

@@ -59,15 +59,15 @@ confine() { # never forward traffic from the cluster, regardless of other forwar
 }
 
 network_is_whole() {
-  ip -4 -oneline address show dev "$CLUSTER" up 2>/dev/null | grep -qF " $HOST_IP/30 " &&
-    in_router ip -4 -oneline address show dev eth0 up 2>/dev/null | grep -qF " $API_IP/30 " &&
-    in_router ip route show default 2>/dev/null | grep -qF "via $HOST_IP "
+  ip -4 -oneline address show dev "$CLUSTER" up 2>/dev/null | grep -F " $HOST_IP/30 " >/dev/null &&
+    in_router ip -4 -oneline address show dev eth0 up 2>/dev/null | grep -F " $API_IP/30 " >/dev/null &&
+    in_router ip route show default 2>/dev/null | grep -F "via $HOST_IP " >/dev/null
 }
 
 node_network_is_whole() {
-  in_router ip route show "$POD_CIDR" 2>/dev/null | grep -qF "via $NODE_IP " &&
-    ip route show "$NODE_IP" | grep -qF "via $API_IP " &&
-    in_node ip route show default 2>/dev/null | grep -qF "via $API_IP "
+  in_router ip route show "$POD_CIDR" 2>/dev/null | grep -F "via $NODE_IP " >/dev/null &&
+    ip route show "$NODE_IP" | grep -F "via $API_IP " >/dev/null &&
+    in_node ip route show default 2>/dev/null | grep -F "via $API_IP " >/dev/null
 }
 
 refuse_taken_addresses() {

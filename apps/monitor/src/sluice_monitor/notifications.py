@@ -32,7 +32,7 @@ def update_events(
     found += (_describe_failure(deployment, one) for one in failures)
     ids, current = {one.id for one in known}, {one.id for one in found}
     new = [one for one in found if one.id not in ids and now - (one.time or now) <= MAX_AGE]
-    events = (*reversed(sorted(new, key=lambda one: one.time or now)), *known)  # noqa: C413 - reverses ties too
+    events = (*reversed(sorted(new, key=lambda one: one.time or now)), *known)  # reverses ties too
     # An event that is still found must stay, or the next pass would add it again.
     kept = sorted(events, key=lambda one: one.id not in current)[:MAX_EVENTS]
     return tuple(one for one in events if one in kept)

@@ -108,12 +108,11 @@ def iter_query(address: str, query: str | None) -> Generator[pa.Table, None, Non
 
 
 def _knows_dialect(address: str) -> bool:
+    scheme = _POSTGRES.sub("postgresql", address).partition("://")[0]
     try:
-        sa.make_url(_POSTGRES.sub("postgresql", address)).get_dialect()
+        sa.make_url(f"{scheme}://").get_dialect()
     except (ArgumentError, NoSuchModuleError):
         return False
-    except ValueError:  # the port is no number, which `create_engine` reports
-        return True
     return True
 
 

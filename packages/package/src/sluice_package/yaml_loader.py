@@ -91,8 +91,13 @@ def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:
             code="YamlTooLong",
         )
     count = _ValueCounter(limits.values)
-    for event in yaml.parse(text, _Loader):
-        count.take(event)
+    try:
+        for event in yaml.parse(text, _Loader):
+            count.take(event)
+    except yaml.MarkedYAMLError as error:
+        if error.problem == "exceeded maximum nesting depth":  # libyaml scans ahead of its events
+            raise _build_depth_error(error.problem_mark) from error
+        raise
 
 
 class _ValueCounter:
@@ -123,17 +128,14 @@ class _ValueCounter:
 
     def _begin(self, event: yaml.CollectionStartEvent) -> None:
         if len(self._open) == MAX_DEPTH:
-            raise YamlLimitError(
-                f"{_format_position(event)}: nested more than {MAX_DEPTH} levels deep",
-                code="YamlTooDeep",
-            )
+            raise _build_depth_error(event.start_mark)
         self._open.append((event.anchor, self._values))
         self._add(1, event)
 
     def _size(self, event: yaml.AliasEvent) -> int:
         if any(anchor == event.anchor for anchor, _ in self._open):
             raise YamlLimitError(
-                f"{_format_position(event)}: the alias *{event.anchor} refers to itself",
+                f"{_format_position(event.start_mark)}: the alias *{event.anchor} refers to itself",
                 code="RecursiveYamlAlias",
             )
         return self._sizes.get(event.anchor or "", 1)  # the loader reports unknown aliases
@@ -146,11 +148,17 @@ class _ValueCounter:
         self._values += values
         if self._values > self._most:
             raise YamlLimitError(
-                f"{_format_position(event)}: more than {self._most:,} values after expanding"
-                " aliases",
+                f"{_format_position(event.start_mark)}: more than {self._most:,} values after"
+                " expanding aliases",
                 code="TooManyYamlValues",
             )
 
 
-def _format_position(event: yaml.Event) -> str:
-    return f"line {event.start_mark.line + 1}" if event.start_mark else "the text"
+def _build_depth_error(mark: Any) -> YamlLimitError:
+    return YamlLimitError(
+        f"{_format_position(mark)}: nested more than {MAX_DEPTH} levels deep", code="YamlTooDeep"
+    )
+
+
+def _format_position(mark: Any) -> str:
+    return f"line {mark.line + 1}" if mark else "the text"

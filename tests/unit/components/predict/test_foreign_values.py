@@ -145,7 +145,8 @@ def test_far_times_are_written_inside_lists_and_maps(folder):
     }
 
 
-def test_avro_values_that_python_cannot_hold_pass_through(folder):
+def test_avro_values_that_python_cannot_hold_pass_through(folder, monkeypatch):
+    monkeypatch.delitem(fastavro.write.LOGICAL_WRITERS, "string-uuid")  # it refuses invalid ones
     day = {"type": "int", "logicalType": "date"}
     columns = {
         "day": (["null", day], [0, 2**31 - 1]),

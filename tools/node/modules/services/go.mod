@@ -2,7 +2,7 @@
 // their other shared libraries are compiled once.
 module sluice.dev/node/services
 
-go 1.25.0
+go 1.27.0
 
 require (
 	github.com/coredns/coredns v1.12.1

@@ -93,7 +93,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             raise StoreError(
                 f"{path}: the ledger needs SQLite 3.35 or later, but this Python has"
                 f" {sqlite3.sqlite_version}",
-                hint="reinstall Sluice with `uv tool install --managed-python --python 3.12`,"
+                hint="reinstall Sluice with `uv tool install --managed-python --python 3.14`,"
                 " whose Python includes a recent SQLite",
                 code="DatabaseFailed",
             )

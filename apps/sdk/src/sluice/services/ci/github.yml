@@ -39,7 +39,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.14"
       - name: Install Sluice
         env:
           SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}
@@ -82,7 +82,7 @@ jobs:
     steps:
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.14"
       - name: Install Sluice
         env:
           SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}
@@ -119,7 +119,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.12"
+          python-version: "3.14"
       - name: Install Sluice
         env:
           SLUICE_INSTALL_TOKEN: ${{ secrets.SLUICE_INSTALL_TOKEN }}

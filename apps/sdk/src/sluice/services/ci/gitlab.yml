@@ -11,7 +11,7 @@
 # A masked variable, if Sluice is installed from a private repository:
 #   SLUICE_INSTALL_TOKEN  an access token that can only read that repository
 .sluice-@NAME@:
-  image: python:3.12
+  image: python:3.14
   timeout: 1h
   variables:
     SLUICE_REQUIREMENT: @REQUIREMENT@ # what pip installs, such as "sluice @ git+URL@COMMIT"

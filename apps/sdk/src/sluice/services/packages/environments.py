@@ -34,7 +34,7 @@ ARG UV_COMPILE_BYTECODE=1
 ARG UV_NO_CACHE=1
 ARG UV_PYTHON_INSTALL_DIR=/opt/environments/python
 ENV {variable}=/opt/environments
-RUN pip install --quiet --no-cache-dir uv==0.13.9
+RUN pip install --quiet --no-cache-dir uv==0.14.1
 {steps}USER 65532:65532
 """
 _STEP: Final = """\
