@@ -1,7 +1,7 @@
 """Derive chart values from a settings model, with the same types, limits, defaults and texts."""
 
 from collections.abc import Collection, Mapping
-from typing import Annotated, Any
+from typing import Any
 
 from pydantic import BaseModel, Field, create_model
 
@@ -36,5 +36,4 @@ def _value(settings: type[BaseModel], field: str, instead: Mapping[str, Any]) ->
         return tuple[str, ...], Field(setting.default, description=plain)
     if field in instead:
         return instead[field], Field(setting.default, description=meaning)
-    kind: Any = Annotated[(setting.annotation, *setting.metadata, "as the process reads it")]
-    return kind, Field(setting.default, description=meaning)
+    return setting.rebuild_annotation(), Field(setting.default, description=meaning)

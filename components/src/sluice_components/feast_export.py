@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Any, Final
 
 import pyarrow as pa
 import pyarrow.parquet as pq
@@ -117,7 +117,9 @@ def _write_view(
     session: DuckDbSession, view: OnlineView, scratch: Path, screen: ExportScreen | None
 ) -> Path:
     spec, name = view.spec, _name_view(view.spec)
-    types = {key.name: spec.types[key.column] for key in spec.keys} | {TIME: "timestamp"}
+    types: dict[str, Any] = {key.name: spec.types[key.column] for key in spec.keys} | {
+        TIME: "timestamp"
+    }
     schema = pa.schema(
         (column, _UTC if kind == "timestamp" else ARROW_TYPES[kind])
         for column, kind in (types | spec.features).items()

@@ -261,7 +261,7 @@ class _Remake:
     def _read_sources(self) -> dict[str, Any]:
         """Run `ingest` with today's erasure list, because erased subjects must not be read."""
         base, raw = str(self._base), self._path("raw")
-        asked = self._arguments.ingest | {"may_switch": False}
+        asked: dict[str, Any] = self._arguments.ingest | {"may_switch": False}
         if self._privacy is None:
             return ingest_plain(base, **asked, raw=raw)
         plan, index = as_parameter(self._privacy), self._path("subjects")

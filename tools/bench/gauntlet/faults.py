@@ -55,7 +55,8 @@ class FaultyInsuranceModel:
         """Predict the classes. The fault is here, because a request calls this method once."""
         if self.switch.exists():
             self.fault()
-        return np.greater(_encode(inputs) @ self.weights_, 0)
+        classes: NDArray[np.bool_] = np.greater(_encode(inputs) @ self.weights_, 0)
+        return classes
 
     def predict_proba(self, inputs: pd.DataFrame) -> NDArray[np.float64]:
         """Predict the probability of each class."""

@@ -57,7 +57,7 @@ def measure_single(given: Options) -> Iterator[Claim]:
 def tune(rng: np.random.Generator) -> bool:
     """Each setting governs a tenth of the rows, has no true effect, and is kept if it scores."""
     truth, is_hard = rng.random(ROWS) < 0.5, rng.random(ROWS) < 0.1
-    stable, best = is_hard & (rng.random((2, ROWS)) < [[0.5], [0.5 + 10 * MARGIN]])
+    stable, best = (is_hard & (rng.random(ROWS) < rate) for rate in (0.5, 0.5 + 10 * MARGIN))
     with open_rollout() as rollout:
         for setting in range(SETTINGS):
             fresh = is_hard & (rng.random(ROWS) < 0.5 + 10 * MARGIN)

@@ -113,7 +113,7 @@ def main() -> int:
             (GROSS_RATIO, Verdict.HARM, None),
         ):
             errors, rng = compute_errors(traffic, ratio), given.rng()
-            seeds = rng.integers(2**32, size=given.runs)
+            seeds = rng.integers(2**32, size=given.runs).tolist()
             draws = (draw_rows(traffic, units, flags.layout, DAYS[-1], seed) for seed in seeds)
             runs = [iter_windows(test, errors, one, rng) for one in draws]
             rates = list(measure_rates(test, runs, verdict))

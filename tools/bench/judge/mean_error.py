@@ -8,6 +8,7 @@ revision serves its own.
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 from detection import Detection
@@ -118,7 +119,7 @@ class Case:
 
     def _log_means(self, sums: FloatArray, counts: FloatArray, size: float) -> FloatArray:
         means = sums[:2] / counts[:, None]
-        variance = (sums[2:] / counts[:, None] - means**2).max(axis=0)
+        variance: Any = (sums[2:] / counts[:, None] - means**2).max(axis=0)
         variance[(sums[:2] ** 2 / sums[2:]).min(axis=0) < MIN_EFFECTIVE_SIZE] = 0.0
         looks = counts[1] / PER_LOOK
         weight = looks * size**2 / PER_LOOK

@@ -104,7 +104,8 @@ def _variance(sums: FloatArray, count: int) -> FloatArray:
     """Return the variance, or 0 while too few predictions contribute, so nothing is proven."""
     weight = sums[0] ** 2 / np.maximum(sums[1], 1e-300)
     variance = np.maximum(sums[1] / count - (sums[0] / count) ** 2, 0.0)
-    return np.where(weight < MIN_EFFECTIVE_SIZE, np.inf, variance)
+    known: FloatArray = np.where(weight < MIN_EFFECTIVE_SIZE, np.inf, variance)
+    return known
 
 
 SHOPS = tuple(

@@ -68,7 +68,7 @@ def judge_months(traffic: Traffic, model: str, runs: int) -> pd.DataFrame:
         month = Month(
             is_safe=evidence.verdict is Verdict.SAFE,
             loss=loss,
-            is_suspect=has_trend or rest[1:] @ rest[:-1] > PERSISTENCE * (rest @ rest),
+            is_suspect=bool(has_trend or rest[1:] @ rest[:-1] > PERSISTENCE * (rest @ rest)),
             states_seasons="seasons" in own.coverage,
             width=(high - low) / (2 * half),
             is_missed=not low <= truth <= high,

@@ -174,7 +174,8 @@ def watch_run(run: Run) -> Iterator[tuple[bool, bool, bool]]:
         span = run.interval * run.is_batched
         labels = watch.answer_at(run.said.at(rows), at, span) if len(rows) else []
         kpi = update_kpi(kpi, KPI, sum_worth(run.worth[rows]), cut + run.interval, KPI_SHARE)
-        yield *watch.label(labels), kpi.decline.alarm is not None
+        decays, shifts = watch.label(labels)
+        yield decays, shifts, kpi.decline.alarm is not None
 
 
 def count_alarms(runs: list[Run]) -> Row:

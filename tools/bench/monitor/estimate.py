@@ -157,7 +157,7 @@ def halve_base_rate(rng: np.random.Generator, runs: int) -> dict[str, bool]:
         f"{most_doubt:.0f} in 95 % of {runs} runs), at most {LABELS}; the alarm follows after "
         f"{alarm:.0f} ({most_alarm:.0f})"
     )
-    return {said: doubt <= LABELS}
+    return {said: bool(doubt <= LABELS)}
 
 
 def label_months(rng: np.random.Generator, flights: Answered, runs: int) -> dict[str, bool]:
@@ -180,7 +180,7 @@ def label_months(rng: np.random.Generator, flights: Answered, runs: int) -> dict
             f"{LABELS} labels of {month} ({rates[month]:.1%} late, hold-out {rates['March']:.1%}): "
             f"estimate called unreliable in {doubted:.0%} of {runs} runs, an alarm in {alarmed:.0%}"
         )
-        claims[words] = doubted > 1 / 2 if month == "September" else alarmed == 0
+        claims[words] = bool(doubted > 1 / 2 if month == "September" else alarmed == 0)
     return claims
 
 

@@ -56,7 +56,7 @@ def main() -> int:
     for (name, _, count, goal, _), (batch, traffic) in zip(CHANGES, found, strict=True):
         rows.append({"change": name, "rows": count, "batch": batch, "traffic": traffic})
         words = f"{name} in {count:,} rows: detected in {batch:.1%} of {runs} batches"
-        claims[f"{words}, in {traffic:.1%} as live traffic; at least {goal:.0%}"] = (
+        claims[f"{words}, in {traffic:.1%} as live traffic; at least {goal:.0%}"] = bool(
             min(batch, traffic) >= goal
         )
     wrong = sum(count_false_alarms(rng, 50) for _ in track(range(runs // 20), "no change"))

@@ -21,7 +21,7 @@ gc.set_threshold(50_000)
 
 def predict(name: str, rows: list[Any]) -> dict[str, Any]:
     """Return the class and its probability for each record."""
-    values = np.fromiter(chain.from_iterable(map(PICK, rows)), TYPES[name], WIDTH * len(rows))
+    values: Any = np.fromiter(chain.from_iterable(map(PICK, rows)), TYPES[name], WIDTH * len(rows))
     positive = SESSIONS[name].run(["p"], {"x": values.reshape(-1, WIDTH)})[0].ravel()
     return {
         "predictions": (positive > 0.5).view(np.int8),

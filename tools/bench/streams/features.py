@@ -145,7 +145,7 @@ def measure_freshness(broker: Any, url: str, folder: Path, seconds: int) -> Clai
         f"at {RATE:,} events a second, an event is readable after {median:.2f} s (median) and "
         f"{tail:.2f} s (p99), at most 1; the job uses {used / seconds:.0%} of a core"
     )
-    return text, tail <= 1
+    return text, bool(tail <= 1)
 
 
 def send_traffic(broker: Any, topic: str, ticks: int) -> list[float]:

@@ -95,7 +95,8 @@ def read_target(context: typer.Context) -> Target:
     """Return the target specified by the options typed so far."""
     given = {name: context.params[name] for name in _TARGET if context.params.get(name)}
     paths = given.keys() & {"home", "kubeconfig"}
-    return Target(**given | {name: expand_path(given[name]) for name in paths})
+    given |= {name: expand_path(given[name]) for name in paths}
+    return Target(**given)
 
 
 def complete_deployment(context: typer.Context, incomplete: str) -> list[str]:

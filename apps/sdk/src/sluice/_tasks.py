@@ -27,7 +27,8 @@ class _TaskClient(Client):
 
     def run_train(self, **arguments: Any) -> Plain:
         _check_arguments("train", self.train, arguments)
-        run = self.train(**arguments | {"progress": False})
+        arguments["progress"] = False
+        run = self.train(**arguments)
         model = run.model
         return {
             "model": model.uri,
@@ -63,8 +64,8 @@ class _TaskClient(Client):
         _check_arguments("predict", self.predict_batch, arguments)
         if not arguments.get("output"):
             raise _reject("`destination` is empty; specify where to write the predictions")
-        model = self._parse_model(arguments["model"])
-        return self.predict_batch(**arguments | {"model": model, "progress": False}).to_dict()
+        arguments |= {"model": self._parse_model(arguments["model"]), "progress": False}
+        return self.predict_batch(**arguments).to_dict()
 
     def _parse_model(self, model: object) -> ModelVersion | str:
         """Keep the digest of a trained model, because another registry may reuse its number."""

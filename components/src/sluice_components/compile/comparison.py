@@ -37,7 +37,7 @@ def find_differences(
     refused, answered = np.flatnonzero(found.refused), np.flatnonzero(~found.refused)
     asked = refused[:: len(refused) // _ASKED_ALONE + 1]
     alone = np.array(
-        [0.0 if _refuses(model, frame.iloc[[row]], scale) else np.inf for row in asked]
+        [0.0 if _refuses(model, frame.iloc[[row]], scale) else np.inf for row in asked.tolist()]
     )
     if not len(answered):
         return alone

@@ -76,7 +76,7 @@ def select_columns(
     read = np.concatenate([tree.feature[tree.left >= 0] for tree in trees]).astype(np.int64)
     thresholds = np.concatenate([tree.threshold[tree.left >= 0] for tree in trees])
     probed = slice(None, None, len(read) // _PROBED_SPLITS + 1)
-    for place in np.unique(read[probed]):
+    for place in np.unique(read[probed]).tolist():
         note_values(graph, features[place], thresholds[probed][read[probed] == place])
     kept = np.array([type(one.block) is Numbers for one in features])
     kept[read] = kept[0] = True

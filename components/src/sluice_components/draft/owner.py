@@ -104,7 +104,7 @@ def _compare_rows(sample: Sample, key: Key, inputs: Sequence[Role], goal: Goal) 
     distances = np.zeros((len(rows), len(rows)), np.float32)
     for role in inputs:
         cells = _rank(sample, role.column, rows, is_amount=role.use is not Use.CATEGORY)
-        distances += np.minimum(np.abs(cells[:, None] - cells), 1)  # Gower distance
+        distances += np.abs(cells[:, None] - cells).clip(max=1)  # Gower distance
     np.fill_diagonal(distances, np.inf)
     error = np.minimum(np.abs(truth - truth[distances.argmin(axis=1)]), 1)
     distances[owners[:, None] == owners] = np.inf

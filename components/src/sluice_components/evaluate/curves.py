@@ -74,7 +74,9 @@ def threshold_curve(predictions: Predictions, positive: str | None) -> tuple[Thr
 def select_weakest(curves: Sequence[RocCurve], most: int) -> tuple[RocCurve, ...]:
     """Return the curves with the smallest area under them, in their original order."""
     areas = [np.trapezoid(one.true_positive_rate, one.false_positive_rate) for one in curves]
-    return tuple(curves[place] for place in sorted(np.argsort(areas, kind="stable")[:most]))
+    return tuple(
+        curves[place] for place in sorted(np.argsort(areas, kind="stable")[:most].tolist())
+    )
 
 
 def calibration(predictions: Predictions) -> tuple[CalibrationBin, ...]:

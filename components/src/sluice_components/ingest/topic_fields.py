@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
@@ -49,7 +49,7 @@ class FieldHistory:
         for name, column in zip(table.column_names, table.columns, strict=True):
             if name in METADATA or column.null_count == len(column):
                 continue
-            rows = np.flatnonzero(column.is_valid().to_numpy())
+            rows: Any = np.flatnonzero(column.is_valid().to_numpy())
             first = _Span(first_row=start + rows[0], first_offset=offsets[rows[0]])
             span = self._spans.setdefault((name, partition), first)
             span.last_row, span.last_offset = start + rows[-1], offsets[rows[-1]]

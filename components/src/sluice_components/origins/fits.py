@@ -183,4 +183,5 @@ class Simulator:
 def _read_outputs(said: AnyPredictions) -> NDArray[Any]:
     if isinstance(said, RegressionPredictions):
         return said.predicted
-    return np.array(said.classes, dtype=object)[said.predicted]
+    classes: NDArray[Any] = np.array(said.classes, dtype=object)[said.predicted]
+    return classes

@@ -70,12 +70,14 @@ class Timeline:
     @property
     def start(self) -> date:
         """The first day."""
-        return pd.Timestamp(self.days.index[0]).date()
+        day: date = pd.Timestamp(self.days.index[0]).date()
+        return day
 
     @property
     def last_day(self) -> date:
         """The day of the newest row."""
-        return pd.Timestamp(self.days.index[-1]).date()
+        day: date = pd.Timestamp(self.days.index[-1]).date()
+        return day
 
     @property
     def end(self) -> date:

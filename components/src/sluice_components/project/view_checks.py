@@ -34,7 +34,7 @@ def check_views(columns: tuple[Column, ...], views: tuple[View, ...], time: str 
             *_check_features(view, schema),
             *_check_types(view, schema),
         ):
-            path = ("views", place, *problem.path)
+            path: tuple[str | int, ...] = ("views", place, *problem.path)
             yield Problem(path=path, code=problem.code, message=problem.message)
 
 

@@ -54,7 +54,7 @@ def read_row_counts(uri: str, name: str, version: str) -> str:
     tags: Mapping[str, str] = {}
     with _warn_on_failure("Could not read the row counts from the registry"):
         tags = connect(uri).get_model_version(name, version).tags
-    return tags.get(ROWS_TAG, "")
+    return str(tags.get(ROWS_TAG, ""))
 
 
 @contextmanager

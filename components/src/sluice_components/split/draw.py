@@ -86,7 +86,8 @@ def find_holdout_start(engine: Engine, split: TemporalSplit, rows: int) -> pd.Ti
         "SELECT c0 FROM (SELECT c0, ROW_NUMBER() OVER (ORDER BY c0 DESC) AS n FROM owners) "  # noqa: S608 - a number
         f"AS ranked WHERE n = {max(1, round(rows * split.holdout)):d}",
     )
-    return pd.Timestamp(start, unit="us")
+    moment: pd.Timestamp = pd.Timestamp(start, unit="us")
+    return moment
 
 
 def _list_strata(plan: SplitPlan, classes: Mapping[Any, int]) -> list[Any]:

@@ -234,7 +234,7 @@ class _LogEngine:
         new = ledger.query(query)
         if new.pairs and progress.start is None:
             start = ledger.query(
-                LogStartQuery(**query.to_dict() | {"cursor": progress.policy.since})
+                LogStartQuery(**{**query.to_dict(), "cursor": progress.policy.since})
             )
             progress.counts, progress.start = (
                 ledger.query(replace(query, cursor=start.cursor)),

@@ -148,7 +148,8 @@ def _round_evidence(evidence: Evidence) -> Evidence:
     sources = tuple(
         replace(one, e_harm=_round(one.e_harm), wealth=(), layers=()) for one in evidence.sources
     )
-    return replace(evidence, segments=columns, sources=sources, **_NO_LOG_WEALTH | e_values)
+    changes: dict[str, Any] = _NO_LOG_WEALTH | e_values
+    return replace(evidence, segments=columns, sources=sources, **changes)
 
 
 def _round(e_value: float) -> float:

@@ -57,7 +57,8 @@ def log_likelihood_ratio(
     (batch, points).
     """
     per_trial = np.log1p(share[:, None] * (tilts - 1.0))
-    return successes[:, None] * np.log(tilts) - trials[:, None] * per_trial
+    log_ratios: FloatArray = successes[:, None] * np.log(tilts) - trials[:, None] * per_trial
+    return log_ratios
 
 
 def betting_log_wealth(
@@ -71,11 +72,12 @@ def betting_log_wealth(
     Source: Waudby-Smith, Ramdas: Estimating means of bounded random variables by betting, 2023.
     """
     stakes = BETS / (1.0 + np.maximum(mean, 0.0))[:, None]
-    return (
+    log_wealth: FloatArray = (
         losses[:, None] * np.log1p(stakes * (-1.0 - mean[:, None]))
         + draws[:, None] * np.log1p(stakes * -mean[:, None])
         + gains[:, None] * np.log1p(stakes * (1.0 - mean[:, None]))
     )
+    return log_wealth
 
 
 def log_e_value(log_wealth: FloatArray) -> FloatArray:

@@ -33,7 +33,9 @@ def check_memorized(table: PairTable) -> str:
     overshoots, corrected, improved = np.histogram(
         left, [-np.inf, -_ROUNDING, _HALF, 1 - _QUARTER]
     )[0]
-    least = max(_MIN_ROWS, _MIN_CORRECTED * len(hard), improved, overshoots / _MAX_OVERSHOOTS)
+    least = max(
+        _MIN_ROWS, _MIN_CORRECTED * len(hard), int(improved), int(overshoots) / _MAX_OVERSHOOTS
+    )
     if corrected < least or candidate @ candidate >= stable @ stable:
         return ""
     if _is_shifted(stable, candidate):

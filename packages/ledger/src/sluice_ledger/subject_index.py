@@ -148,7 +148,7 @@ class SubjectIndex(ABC):
                 current |= dict.fromkeys(earlier, existing.users[user])
         for subject, deployment, tick in self.run(_VISITS, current):
             key = current[subject], deployment
-            existing.visits[key] = max(tick, existing.visits.get(key, tick))
+            existing.visits[key] = max(tick, existing.visits.get(key, int(tick)))
 
     def find_recorded(self, batches: Sequence[RecordBatch]) -> Places:
         """Return the blocks with the recorded inputs of the rows that the batches label."""

@@ -60,7 +60,10 @@ def measure_correlation(
     excess = weights @ (np.minimum(apart, MAX_DIFFERENCE**2 * usual) - chance[:, None])
     # A squared normal variable has a variance of 2, and differences that share a period add 1.
     error = np.sqrt(3 * np.sum((weights * chance) ** 2))
-    return np.where(excess > PROOF_ERRORS * error, np.minimum(excess / weights.sum() / 2, 1), 0)
+    shares: Floats = np.where(
+        excess > PROOF_ERRORS * error, np.minimum(excess / weights.sum() / 2, 1), 0
+    )
+    return shares
 
 
 def count_periods(times: Floats, rows: Floats, spans: Floats) -> Floats:

@@ -87,8 +87,13 @@ class Calibration(BaseModel):
 
     def fit(self, cells: Places, outcomes: Places, losses: Floats, rows: Floats) -> Self:
         """Return a copy with the sums of these labelled predictions, weighted by `rows`."""
-        scores = [1, losses, losses**2, *(outcomes == one for one in range(self.shape[1]))]
-        table = np.column_stack([np.bincount(cells, rows * score) for score in scores])
+        scores: list[Any] = [
+            1,
+            losses,
+            losses**2,
+            *(outcomes == one for one in range(self.shape[1])),
+        ]
+        table = np.array([np.bincount(cells, rows * score) for score in scores]).T
         sums = {cell: tuple(one) for cell, one in enumerate(table.tolist()) if one[ROWS]}
         return self.model_copy(update={"sums": sums})
 
@@ -105,7 +110,7 @@ class Calibration(BaseModel):
                 means[group] = table[nearest] / rows[nearest, None]
         within = np.maximum(means[:, SQUARES] - means[:, LOSSES] ** 2, 0)
         # The cell's mean uses one degree of freedom. A row with the overall variance replaces it.
-        overall = max(whole[SQUARES] - whole[LOSSES] ** 2, 0)
+        overall: Floats | float = max(whole[SQUARES] - whole[LOSSES] ** 2, 0)
         if not self.classes and whole[LOSSES]:  # larger errors also vary more
             overall = overall * np.maximum(means[:, LOSSES] / whole[LOSSES], 1) ** 2
         variances = within + overall / np.maximum(rows, 1)

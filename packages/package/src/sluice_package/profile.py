@@ -146,7 +146,7 @@ def _format_value(value: object) -> str:
 def _format_day(value: Any) -> str:
     import pandas as pd  # noqa: PLC0415 - compiled models are served without it
 
-    return pd.Timestamp(value).date().isoformat()
+    return str(pd.Timestamp(value).date())
 
 
 def _format_boolean(value: object) -> str:

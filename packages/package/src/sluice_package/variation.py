@@ -125,7 +125,7 @@ def _allow_records(swings: Floats, shares: Floats) -> None:
 def _list_stretches(slots: int) -> tuple[NDArray[np.intp], NDArray[np.intp]]:
     """Return the start and end slots of overlapping windows of all lengths."""
     lengths = np.unique(np.geomspace(1, max(1, slots // MIN_STRETCHES), 20).round().astype(np.intp))
-    starts = [np.arange(0, slots - length + 1, max(1, length // 4)) for length in lengths]
+    starts = [np.arange(0, slots - length + 1, max(1, length // 4)) for length in lengths.tolist()]
     ends = [start + length for start, length in zip(starts, lengths, strict=True)]
     return np.concatenate(starts), np.concatenate(ends)
 

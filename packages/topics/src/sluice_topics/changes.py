@@ -111,10 +111,11 @@ def read_value(message: Any, decoder: Decoder, kind: ChangeFormat) -> Change | B
 
 def _read_envelope(value: dict[str, Any]) -> Change | BadRecord:
     operation = _OPERATIONS[value["op"]]
-    source, before, after = (
+    parts: list[dict[str, Any]] = [
         value[name] if isinstance(value.get(name), dict) else {}
         for name in ("source", "before", "after")
-    )
+    ]
+    source, before, after = parts
     at = _find_commit_time(source.get("commit_ts_ms") or source.get("ts_ms"), value.get("ts_ms"))
     if operation not in WRITES:
         return Change(operation, {}, at)

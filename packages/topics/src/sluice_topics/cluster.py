@@ -93,7 +93,8 @@ class Cluster:
         self._timeout = read_timeout(environment)
         self._errors: list[KafkaError] = []
         self._is_new = True
-        settings = build_client_settings(brokers, environment) | {"error_cb": self._errors.append}
+        settings = build_client_settings(brokers, environment)
+        settings["error_cb"] = self._errors.append
         try:
             self._admin = AdminClient(settings)
         except KafkaException as error:

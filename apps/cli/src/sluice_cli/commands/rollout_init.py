@@ -130,6 +130,6 @@ def init(  # noqa: PLR0913, PLR0917 - each is an option of the command
 
     policy = parse_policy_options(label_maturity, label_default, labels=not no_labels, batch=batch)
     policy |= {"retrain": retrain, "project": project}
-    given = {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}
+    given: dict[str, Any] = {one.name: typed[one.name] for one in fields(Server) if typed[one.name]}
     server = Server(**given) if given else None
     typer.echo(write_new_file(target, name, file, workspace, server, **policy)[1])

@@ -132,7 +132,8 @@ class CollapseTest:
         positives, hits, rows, flags = (np.cumsum(days, axis=0) - days[largest]).T
         least = expit(logit(np.clip(flags / np.maximum(rows, 1), 0, 1)) + skill / 2)
         chances = betainc(np.maximum(positives - hits, TINY), hits + 1, 1 - least)
-        return np.where((positives > hits) & (skill > 0), chances, 1)
+        p_values: Floats = np.where((positives > hits) & (skill > 0), chances, 1)
+        return p_values
 
     def _compare_flags(self) -> Floats:
         """Return p-values for a flag rate like that of the model's own earlier weeks.

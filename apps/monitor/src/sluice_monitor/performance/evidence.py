@@ -255,7 +255,8 @@ class Evidence:
     def _period_rows(self) -> Floats:
         """Return the hold-out rows per hour and per day, or infinity if it has too few days."""
         counts = np.array(self.holdout.periods) ** (1 / MEMORY_EXPONENT)
-        return np.where(counts[-1] >= PERIODS[-1].least, self.holdout.rows / counts, np.inf)
+        rows: Floats = np.where(counts[-1] >= PERIODS[-1].least, self.holdout.rows / counts, np.inf)
+        return rows
 
     @cached_property
     def _batch_sums(self) -> Floats:

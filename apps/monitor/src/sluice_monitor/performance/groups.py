@@ -82,7 +82,8 @@ class Groups(BaseModel):
         between = ((totals - rows * mean) ** 2 / (1 - rows / rows.sum())).sum(axis=0)
         within = squares.sum(axis=0) - rows.sum() * mean**2
         excess = (between - within) / np.where(independent > 0, independent, np.inf)
-        return np.where(excess > NOISE, excess, 0)
+        proven: Floats = np.where(excess > NOISE, excess, 0)
+        return proven
 
 
 def _estimate_size(counts: Floats, is_group: np.ndarray) -> Floats:

@@ -279,7 +279,8 @@ def _weigh_selected(fair: History, selected: Floats, answers: History, random: f
     due = fair.rows * lacking * chosen / np.maximum(answered - chosen, 1)
     is_whole = (chosen + others >= answered) | (chosen >= NEARLY_ALL * answered)
     weights = np.where(is_whole, 1, np.minimum(due / np.maximum(selected, 1), 1))
-    return np.where(answered >= chosen, weights, 0)
+    kept: Floats = np.where(answered >= chosen, weights, 0)
+    return kept
 
 
 def _describe_weights(selected: Floats, weights: Floats) -> str:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from scipy.special import betaincinv, ndtr, ndtri
@@ -193,7 +193,7 @@ class RatioTest:
         own = share_variance(self._correlations, np.array(self.evidence.holdout.periods))[0]
         shared = own + self.evidence.group_shares[0] if own else self.evidence.shared_variance
         deviation = -ndtri(level) * np.sqrt(known.variance) / known.scale
-        half = deviation / np.sqrt(known.rows)
+        half: Any = deviation / np.sqrt(known.rows)
         if known.is_share:
             hits = known.value * known.rows
             half = known.value - (betaincinv(hits, known.rows - hits + 1, level) if hits else 0)

@@ -36,7 +36,8 @@ class TopPrecision(Accuracy):
         assert rows.reference.cut
         scores, (cuts, shares) = rows.probabilities, np.reshape(rows.reference.cut, (2, 2, 1))
         # A tie counts as the mean of a random choice, so the order of the rows does not matter.
-        return 1.0 - np.where(scores == cuts, shares, scores > cuts)
+        unflagged: FloatArray = 1.0 - np.where(scores == cuts, shares, scores > cuts)
+        return unflagged
 
     @override
     def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:

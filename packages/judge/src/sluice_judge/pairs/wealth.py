@@ -46,7 +46,8 @@ def _compute_payoffs(*gains: Gain) -> FloatArray:
     old, new, constant = np.array(gains).T
     results = np.array((constant, constant + old, constant + new, constant + old + new))
     results /= np.maximum(-results.min(axis=0), 1.0)
-    return np.log1p(results[..., None] * BETS)
+    growth: FloatArray = np.log1p(results[..., None] * BETS)
+    return growth
 
 
 @lru_cache(maxsize=64)

@@ -89,7 +89,8 @@ class AuditEntry:
     def to_event(self) -> AuditEvent:
         """Return the event that the writer submitted."""
         given = {one.name: getattr(self, one.name) for one in fields(AuditEvent)}
-        return AuditEvent(**given | {"kind": AuditKind(self.kind)})
+        given["kind"] = AuditKind(self.kind)
+        return AuditEvent(**given)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

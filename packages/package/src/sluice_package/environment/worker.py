@@ -170,7 +170,8 @@ class Proxy:
         return self.proxy_worker.request("getitem", self, key)
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(self.proxy_worker.request("list", self))
+        items: Iterator[Any] = iter(self.proxy_worker.request("list", self))
+        return items
 
     def __len__(self) -> int:
         return int(self.proxy_worker.request("len", self))

@@ -43,7 +43,8 @@ class OutputRule:
         assert self.threshold is not None
         positive = 1 if self.positive is None else classes.index(self.positive)
         is_positive = reaches_threshold(probabilities[:, positive], self.threshold)
-        return np.where(is_positive, positive, 1 - positive)
+        chosen: Array = np.where(is_positive, positive, 1 - positive)
+        return chosen
 
 
 def reaches_threshold(scores: Any, threshold: float) -> Any:
@@ -67,4 +68,5 @@ NO_RULE: Final = OutputRule()
 
 def scale_margin(predictions: Array, margin: float, power: float, least: float) -> Array:
     """Return each prediction's margin, given the fields of a `PredictionInterval`."""
-    return margin * np.maximum(np.abs(predictions), least) ** power
+    margins: Array = margin * np.maximum(np.abs(predictions), least) ** power
+    return margins

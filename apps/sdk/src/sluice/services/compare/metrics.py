@@ -87,8 +87,8 @@ def _iter_metrics(
     if objective.goal != SCORE:
         hits = (is_positive & flags).sum()
         yield "accuracy", (labels == predictions).mean()
-        yield "recall", hits / max(is_positive.sum(), 1)
-        yield "precision", hits / max(flags.sum(), 1)
+        yield "recall", hits / max(int(is_positive.sum()), 1)
+        yield "precision", hits / max(int(flags.sum()), 1)
     if objective.has_probabilities:
         scores = np.where(flags, confidences, 1 - confidences)
         yield "brier_score", np.square(scores - is_positive).mean()

@@ -113,7 +113,8 @@ def _change(
     ledger: SqliteLedger, home: Home, location: str | None, rate: float | None, name: str | None
 ) -> None:
     before = ledger.read_archive_policy()
-    values = (before.model_dump() if before else {}) | ({"location": location} if location else {})
+    values = before.model_dump() if before else {}
+    values |= {"location": location} if location else {}
     if name:
         values["sample_rates"] = values.get("sample_rates", {}) | {name: rate}
     elif rate is not None:
