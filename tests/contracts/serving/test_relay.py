@@ -14,6 +14,7 @@ from functools import partial
 import httpx
 import pandas as pd
 import pytest
+from sluice.services.own_server.probe import send_request
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import iterate_inputs
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -26,6 +27,7 @@ from sluice_package.segments import SegmentColumn, Segments
 from sluice_serving.relay.upstream import IDLE_SECONDS
 from support.eventually import eventually
 from support.gateway.front_site import build_certificate
+from support.kube.control_plane_identity import Authority
 from support.ledger.inputs import POLICY
 from support.serving.process import free_ports, running
 from support.serving.relay import BASE, GOOD, ROW, Relay, ScriptedServer, respond
@@ -371,6 +373,21 @@ def test_a_relay_repeats_a_failed_test_request_by_get(server, tmp_path):
         relay.wait_ready()
     finally:
         relay.stop()
+
+
+def test_the_relay_and_the_probe_accept_a_ca_without_key_identifiers(tmp_path):
+    authority, tls = Authority.fresh(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(*authority.server("127.0.0.1").write(tmp_path, "tls"))
+    secret = {"SLUICE_RELAY_HOSTS": "127.0.0.1:*", "ca.crt": authority.certificate.decode()}
+    for key, text in secret.items():
+        (tmp_path / key).write_text(text)
+    with ScriptedServer(tls=tls) as server:
+        relay = build_relay(tmp_path, server.url, parameters={"credentials": "."}).start()
+        try:
+            assert relay.wait_ready().predict().status_code == 200
+        finally:
+            relay.stop()
+        assert send_request(server.url, ROW, secret)
 
 
 def test_secret_supplies_the_ca_and_a_token_that_is_rotated_but_never_shown(tmp_path):

@@ -15,6 +15,7 @@ from typing import NamedTuple, TypeAlias, cast
 from urllib.parse import urlsplit
 
 import httptools
+from sluice_base.network import accept_legacy_certificates
 from sluice_base.relay_secret import AUTHORITY
 from typing_extensions import override
 
@@ -171,9 +172,8 @@ class Upstream:
 
 def _build_tls(authority: str) -> ssl.SSLContext:
     try:  # the comments of a bundle need not be ASCII
-        return ssl.create_default_context(
-            cadata=authority.encode("ascii", "replace").decode() or None
-        )
+        known = authority.encode("ascii", "replace").decode() or None
+        return accept_legacy_certificates(ssl.create_default_context(cadata=known))
     except ssl.SSLError:
         problem = f"the key {AUTHORITY} of the Secret has no certificate in PEM format"
         raise SettingsError(problem, code="InvalidRelaySecret") from None

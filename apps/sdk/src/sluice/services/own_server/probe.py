@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 from sluice_base.allowlist import format_host, is_url_listed
-from sluice_base.network import find_proxy, load_authorities
+from sluice_base.network import accept_legacy_certificates, find_proxy, load_authorities
 from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 from sluice_base.text import Option, Text
 from sluice_core.errors import SpecError
@@ -164,7 +164,7 @@ def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
 async def _post(
     url: str, request: Any, headers: dict[str, str], authority: str | None, *, accepts_any: bool
 ) -> tuple[httpx.Response, bytearray]:
-    trust = ssl.create_default_context(cadata=authority) if authority else None
+    trust = authority and accept_legacy_certificates(ssl.create_default_context(cadata=authority))
     kind, encoded = encode_request(request)
     plain, body = {"content-type": kind, "accept-encoding": "identity"}, bytearray()
     method, sent = ("GET", None) if accepts_any and request is None else ("POST", encoded)
