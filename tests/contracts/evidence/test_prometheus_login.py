@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from sluice.services.rehearse.prometheus_baseline import measure_baseline
 from sluice.services.server.process import build_prometheus_sources
+from sluice_base.network import accept_legacy_certificates
 from sluice_core.api.load import parse
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.errors import SpecError
@@ -66,7 +67,7 @@ def server(folder: Path, here: Exporter, elsewhere: Exporter) -> Iterator[Promet
         "tls_server_config": {"cert_file": str(certificate), "key_file": str(key)},
         "basic_auth_users": {"sluice": HASH},
     }
-    known = ssl.create_default_context(cafile=str(folder / "ca.pem"))
+    known = accept_legacy_certificates(ssl.create_default_context(cafile=str(folder / "ca.pem")))
     for one in (here, elsewhere):
         for revision in (STABLE, CANDIDATE):
             one.serve(revision, good=1)

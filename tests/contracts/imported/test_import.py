@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import mlflow
 import numpy as np
 import pandas as pd
 import pytest
@@ -22,6 +23,7 @@ from support.models.foreign_models import (
     INPUTS,
     KINDS,
     LIVE,
+    PINNED,
     SAMPLE,
     TRAIN,
     fit_pipeline,
@@ -32,6 +34,16 @@ from support.serving.process import MLSERVER, Server, running
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
 NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}
+USES_FASTAVRO = """
+import mlflow
+
+class Model(mlflow.pyfunc.PythonModel):
+    def predict(self, context, model_input, params=None):
+        import fastavro
+        return model_input["net income"] * len(fastavro.__name__)
+
+mlflow.models.set_model(Model())
+"""
 """Skips the trial run in a separate process."""
 
 
@@ -231,11 +243,12 @@ def test_a_version_from_another_registry_is_registered_in_the_workspace(folder, 
 
 
 def test_a_library_that_the_server_lacks_is_reported(folder, tmp_path):
-    def answer(rows):
-        return rows["net income"] * len(__import__("fastavro").__name__)
-
+    code = tmp_path / "model.py"  # unlike a pickle, source also runs on the Python of the images
+    code.write_text(USES_FASTAVRO)
+    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
+    mlflow.pyfunc.save_model(tmp_path / "model", python_model=code, signature=signature, **PINNED)
     as_in_image = {"SLUICE_SERVING_PYTHON": str(MLSERVER.with_name("python"))}
-    found = package(folder, save_function(tmp_path / "model", answer), variables=as_in_image)
+    found = package(folder, tmp_path / "model", variables=as_in_image)
     assert_message(
         found["warnings"][-1],
         "No module named 'fastavro'",

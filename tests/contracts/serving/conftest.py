@@ -5,6 +5,7 @@ from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from support.models.mlflow_packages import mlflow_package
 from support.models.packages import loan_model
+from support.models.source_function import SourceFunction
 from support.serving.hosts import host, snapshot  # noqa: F401 - fixtures
 from support.serving.process import Server, running
 
@@ -32,7 +33,7 @@ def failing_package(tmp_path_factory, model):
         return frame
 
     folder = tmp_path_factory.mktemp("failing") / "package"
-    failing = make_pipeline(FunctionTransformer(refuse_the_west), model)
+    failing = make_pipeline(FunctionTransformer(SourceFunction(refuse_the_west)), model)
     return folder, mlflow_package(folder, failing)
 
 

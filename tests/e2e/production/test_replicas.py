@@ -96,7 +96,7 @@ def site(kubeconfig, cloudnative_pg, tmp_path_factory) -> Iterator[Site]:
     with install_stack(stack, *SMALL, files=VALUES) as client:
         await_parts(stack)
         trainer = Trainer(stack=stack, folder=tmp_path_factory.mktemp("models"))
-        uri = upload_model(trainer, NAME, lambda rows: rows)
+        uri = upload_model(trainer, NAME)
         model = {"uri": uri, "requirements": ["sluice"], "replicas": 2}
         spec = {"model": model, "strategy": {"type": "Immediate"}}
         stack.apply(HEAD | {"metadata": {"name": NAME}, "spec": spec})

@@ -20,6 +20,7 @@ from sklearn.preprocessing import FunctionTransformer
 from support.gateway.shared_client import open_client
 from support.local.packages import COMMON, REGION, asking
 from support.models.packages import TARGET, write_model
+from support.models.source_function import SourceFunction
 from support.stack.installation import Stack
 from support.stack.packages import TRUTH, Shelf
 from support.stack.training import Trainer
@@ -144,11 +145,13 @@ def open_gateway(stack: Stack) -> httpx.Client:
     return open_client(f"http://{host}:{port}", PATIENCE_SECONDS)
 
 
-def upload_model(trainer: Trainer, name: str, hook: Callable[[pd.DataFrame], pd.DataFrame]) -> str:
+def upload_model(
+    trainer: Trainer, name: str, hook: Callable[[pd.DataFrame], pd.DataFrame] | None = None
+) -> str:
     """URI of a package that passes the rows of each call through `hook`, and predicts class 1."""
     folder = trainer.folder / name
     frame = pd.DataFrame({REGION: [*TRUTH] * 20, TARGET: [*TRUTH.values()] * 20})
-    model = make_pipeline(FunctionTransformer(hook), DummyClassifier())
+    model = make_pipeline(FunctionTransformer(hook and SourceFunction(hook)), DummyClassifier())
     write_model(folder, None)
     (folder / "model.pkl").write_bytes(cloudpickle.dumps(model.fit(frame[[REGION]], frame[TARGET])))
     return Shelf(trainer=trainer).publish(folder, frame, name)

@@ -18,6 +18,7 @@ from typing import Any, Self
 from urllib.parse import quote
 
 import httpx
+from sluice_base.network import accept_legacy_certificates
 from sluice_core.local.process import Process
 from sluice_operator.backend.local.free_ports import PortPool
 
@@ -262,7 +263,9 @@ class ControlPlane:
         return text[: text.rfind(b"\n") + 1]
 
     def _context(self, user: Path) -> ssl.SSLContext:
-        context = ssl.create_default_context(cadata=self._authority.certificate.decode())
+        context = accept_legacy_certificates(
+            ssl.create_default_context(cadata=self._authority.certificate.decode())
+        )
         context.load_cert_chain(user.with_suffix(".crt"), user.with_suffix(".key"))
         return context
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import httpx
 import yaml
+from sluice_base.network import accept_legacy_certificates
 
 from support.gateway.front_site import PROVIDER, build_certificate, resolving
 from support.gateway.login_provider import LoginProvider
@@ -44,7 +45,7 @@ class Platform:
 
     def open_client(self, **headers: str) -> httpx.Client:
         """Open a client that keeps cookies and follows redirects."""
-        verify = ssl.create_default_context(cafile=self.trust)
+        verify = accept_legacy_certificates(ssl.create_default_context(cafile=self.trust))
         return httpx.Client(verify=verify, headers=headers, follow_redirects=True, trust_env=False)
 
 

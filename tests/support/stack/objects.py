@@ -11,6 +11,7 @@ from functools import cache
 from tempfile import NamedTemporaryFile
 
 import httpx
+from sluice_base.network import accept_legacy_certificates
 
 from support.kube.sluice_kinds import CLUSTER_WIDE, PLURALS
 from support.resources import PROCESS_RESOURCES
@@ -53,7 +54,7 @@ def _connect() -> httpx.Client:
     config = json.loads(kubectl("config", "view", "--raw", "--flatten", "--minify", "-o", "json"))
     cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
     authority = b64decode(cluster["certificate-authority-data"]).decode()
-    context = ssl.create_default_context(cadata=authority)
+    context = accept_legacy_certificates(ssl.create_default_context(cadata=authority))
     with NamedTemporaryFile(buffering=0) as file:
         parts = (b64decode(user[f"client-{part}-data"]) for part in ("certificate", "key"))
         file.write(b"\n".join(parts))

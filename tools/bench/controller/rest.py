@@ -6,6 +6,7 @@ from typing import Any
 
 import httpx
 import yaml
+from sluice_base.network import accept_legacy_certificates
 from sluice_kube.resources import Kind
 
 MERGE = {"content-type": "application/merge-patch+json"}
@@ -15,7 +16,9 @@ CONNECTIONS = 32
 def client_of(kubeconfig: Path) -> httpx.Client:
     """Return a client for a kubeconfig. The certificates must be in the same folder."""
     known = yaml.safe_load(kubeconfig.read_text())
-    context = ssl.create_default_context(cafile=str(kubeconfig.parent / "ca.crt"))
+    context = accept_legacy_certificates(
+        ssl.create_default_context(cafile=str(kubeconfig.parent / "ca.crt"))
+    )
     context.load_cert_chain(kubeconfig.with_suffix(".crt"), kubeconfig.with_suffix(".key"))
     return httpx.Client(
         base_url=known["clusters"][0]["cluster"]["server"],

@@ -172,7 +172,7 @@ def main() -> int:
 
 def play(site: Site, trials: list[Trial], *, has_policy: bool) -> Claims:
     """Run all stages."""
-    uri = upload_model(site.trainer, NAME, lambda rows: rows)
+    uri = upload_model(site.trainer, NAME)
     token = site.run_token_command("create", NAME, "shop")
     site.apply(uri)
     stable = site.deployment.await_phase("Healthy", uri)["stable"]["name"]
