@@ -1,6 +1,5 @@
 """Models as other teams save them, each with the predictions of the original trained object."""
 
-import importlib
 import os
 import pickle
 import sys
@@ -162,16 +161,30 @@ def save_function(path: Path, function: Callable[[pd.DataFrame], Any], **more: A
     return path
 
 
+_RULE = """
+import importlib, mlflow, numpy, pandas
+
+class Model(mlflow.pyfunc.PythonModel):
+    def predict(self, context, model_input, params=None):
+        age = model_input["age"]
+        is_old = age > importlib.import_module("age_rule").LIMIT
+        return pandas.DataFrame({"group": numpy.where(is_old, "old", "young"), "age": age})
+
+mlflow.models.set_model(Model())
+"""
+"""Source, because the Python of the images refuses the bytecode of another."""
+
+
 def save_rule(limit: int, path: Path) -> Saved:
     """A pyfunc that imports a module of its own whenever it is called."""
     module, search_path = path.with_name("age_rule.py"), list(sys.path)
     module.write_text(f"LIMIT = {limit}\n")
-
-    def decide(rows):
-        is_old = rows["age"] > importlib.import_module("age_rule").LIMIT
-        return pd.DataFrame({"group": np.where(is_old, "old", "young"), "age": rows["age"]})
-
-    save_function(path, decide, code_paths=[module])
+    code = path.with_name("age_model.py")
+    code.write_text(_RULE)
+    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
+    mlflow.pyfunc.save_model(
+        path, python_model=code, code_paths=[module], signature=signature, **PINNED
+    )
     sys.path = search_path
     return Saved(path, np.where(LIVE["age"] > limit, "old", "young"), options=("--answer", "group"))
 
