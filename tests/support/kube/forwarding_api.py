@@ -157,14 +157,23 @@ def forwarding_api(folder: Path) -> Iterator[ForwardingApi]:
     application.router.add_route("*", "/{path:.*}", api.handle)
     runner = web.AppRunner(application, access_log=None, shutdown_timeout=0.1)
     loop.run_until_complete(runner.setup())
-    loop.run_until_complete(web.TCPSite(runner, "127.0.0.1", 0, ssl_context=tls).start())
-    api.url = f"https://127.0.0.1:{runner.addresses[0][1]}"
+    assert runner.server
+    server = loop.run_until_complete(
+        loop.create_server(runner.server, "127.0.0.1", 0, ssl=tls, ssl_shutdown_timeout=0.1)
+    )
+    api.url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+
+    async def stop() -> None:
+        server.close()
+        await runner.cleanup()
+        await asyncio.wait_for(server.wait_closed(), 10)  # no connection may outlive the loop
+
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:
         yield api
     finally:
-        asyncio.run_coroutine_threadsafe(runner.cleanup(), loop).result()
+        asyncio.run_coroutine_threadsafe(stop(), loop).result()
         loop.call_soon_threadsafe(loop.stop)
         thread.join()
         loop.close()
