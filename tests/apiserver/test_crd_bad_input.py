@@ -64,6 +64,7 @@ CANARY = deployment(
                     "group": "customer",
                     "time": "at",
                     "cronJob": "backtest",
+                    "ownProof": True,
                     "maxDuration": "2h",
                     "onInconclusive": "Pause",
                 }
