@@ -23,8 +23,9 @@ class HttpProtocol(HttpToolsProtocol):
     """A protocol for uvicorn's `http` option."""
 
     @override
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         """Inspect the head of each request before httptools parses it."""
+        data = bytes(data)
         if _is_between_requests(self) and not _has_plain_head(data):
             _switch_to_h11(self).data_received(data)
         else:

@@ -38,7 +38,7 @@ class TimingProtocol(JoiningProtocol):
     """The protocol for a server that predicts in its event loop, unlike a relay."""
 
     @override
-    def data_received(self, data: bytes) -> None:
+    def data_received(self, data: bytes | memoryview) -> None:
         super().data_received(data)
         note_arrival(self)
 
