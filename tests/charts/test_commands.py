@@ -75,7 +75,8 @@ class _Registry(BaseHTTPRequestHandler):
         word = "better" if self.path.endswith("version=2") else "good"
         self.send_response(200)
         self.end_headers()
-        self.wfile.write(json.dumps({"artifact_uri": f"s3://models/{word}"}).encode())
+        answer = {"artifact_uri": f"s3://models/{word}", "model_version": {"tags": []}}
+        self.wfile.write(json.dumps(answer).encode())
 
     def log_message(self, *_: object) -> None:
         """Log nothing."""

@@ -71,7 +71,7 @@ def test_buckets_are_created_with_the_keys_and_hidden_without_them(charts: str) 
     eventually(made, within=240, every=1.0)
     pod = f"/api/v1/namespaces/{charts}/pods/object-store-0:8333/proxy"
     assert kubectl("get", "--raw", f"{pod}/status") == "{}"
-    with pytest.raises(KubectlError, match="rejected"):
+    with pytest.raises(KubectlError, match="Forbidden"):
         kubectl("get", "--raw", f"{pod}/mlflow")
 
 

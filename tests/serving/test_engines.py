@@ -25,6 +25,7 @@ from support.eventually import eventually
 from support.messages import assert_message
 from support.models.bomb import Bomb
 from support.models.packages import loan_model, loans, seal_loans, write_model
+from support.models.source_function import SourceFunction
 from support.seldon.agent import seldon_server
 from support.serving.loan_requests import one_loan, request_of
 from support.serving.process import Server, running
@@ -52,8 +53,7 @@ def misbehave(frame):
 def moody(tmp_path_factory):
     folder = tmp_path_factory.mktemp("moody")
     write_model(folder, None)
-    cloudpickle.register_pickle_by_value(sys.modules[__name__])
-    model = make_pipeline(FunctionTransformer(misbehave), loan_model())
+    model = make_pipeline(FunctionTransformer(SourceFunction(misbehave)), loan_model())
     (folder / "model.pkl").write_bytes(cloudpickle.dumps(model))
     seal_loans(folder)
     return folder
