@@ -7,7 +7,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import mlflow
 import numpy as np
 import pandas as pd
 import pytest
@@ -23,17 +22,18 @@ from support.models.foreign_models import (
     INPUTS,
     KINDS,
     LIVE,
-    PINNED,
     SAMPLE,
     TRAIN,
     fit_pipeline,
     make_rows,
     save_function,
+    save_source,
 )
 from support.serving.process import MLSERVER, Server, running
 
 pytestmark = [pytest.mark.integration, pytest.mark.filterwarnings("ignore")]
 NO_SERVER = {"SLUICE_SERVING_PYTHON": "absent"}
+"""Skips the trial run in a separate process."""
 USES_FASTAVRO = """
 import mlflow
 
@@ -44,7 +44,6 @@ class Model(mlflow.pyfunc.PythonModel):
 
 mlflow.models.set_model(Model())
 """
-"""Skips the trial run in a separate process."""
 
 
 def package(folder, model, *options, data="sample.csv", variables=NO_SERVER):
@@ -243,12 +242,8 @@ def test_a_version_from_another_registry_is_registered_in_the_workspace(folder, 
 
 
 def test_a_library_that_the_server_lacks_is_reported(folder, tmp_path):
-    code = tmp_path / "model.py"  # unlike a pickle, source also runs on the Python of the images
-    code.write_text(USES_FASTAVRO)
-    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
-    mlflow.pyfunc.save_model(tmp_path / "model", python_model=code, signature=signature, **PINNED)
     as_in_image = {"SLUICE_SERVING_PYTHON": str(MLSERVER.with_name("python"))}
-    found = package(folder, tmp_path / "model", variables=as_in_image)
+    found = package(folder, save_source(tmp_path / "model", USES_FASTAVRO), variables=as_in_image)
     assert_message(
         found["warnings"][-1],
         "No module named 'fastavro'",

@@ -151,14 +151,25 @@ def save_onnx_flavour(path: Path) -> Saved:
     return Saved(path, model.predict(LIVE[NUMBERS].to_numpy()))
 
 
+def _save_pyfunc(path: Path, model: Any, **more: Any) -> Path:
+    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
+    mlflow.pyfunc.save_model(path, python_model=model, signature=signature, **PINNED, **more)
+    return path
+
+
+def save_source(path: Path, source: str, **more: Any) -> Path:
+    """A pyfunc without bytecode, which the Python of the images would refuse."""
+    code = path.with_name("source_model.py")
+    code.write_text(source)
+    return _save_pyfunc(path, code, **more)
+
+
 def save_function(path: Path, function: Callable[[pd.DataFrame], Any], **more: Any) -> Path:
     class Model(mlflow.pyfunc.PythonModel):
         def predict(self, context, model_input, params=None):
             return function(model_input)
 
-    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
-    mlflow.pyfunc.save_model(path, python_model=Model(), signature=signature, **PINNED, **more)
-    return path
+    return _save_pyfunc(path, Model(), **more)
 
 
 _RULE = """
@@ -172,19 +183,13 @@ class Model(mlflow.pyfunc.PythonModel):
 
 mlflow.models.set_model(Model())
 """
-"""Source, because the Python of the images refuses the bytecode of another."""
 
 
 def save_rule(limit: int, path: Path) -> Saved:
     """A pyfunc that imports a module of its own whenever it is called."""
     module, search_path = path.with_name("age_rule.py"), list(sys.path)
     module.write_text(f"LIMIT = {limit}\n")
-    code = path.with_name("age_model.py")
-    code.write_text(_RULE)
-    signature = mlflow.models.infer_signature(TRAIN[INPUTS])
-    mlflow.pyfunc.save_model(
-        path, python_model=code, code_paths=[module], signature=signature, **PINNED
-    )
+    save_source(path, _RULE, code_paths=[module])
     sys.path = search_path
     return Saved(path, np.where(LIVE["age"] > limit, "old", "young"), options=("--answer", "group"))
 
