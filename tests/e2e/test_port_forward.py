@@ -19,6 +19,7 @@ NAMESPACE = "port-forward-contract"
 SERVERS = (
     f"nc -ll -p {contract.NAME} -e hostname &"
     f" nc -ll -p {contract.NUMBERS} -e seq {contract.COUNT} &"
+    f" nc -ll -p {contract.SLOW} -e sh -c 'sleep {contract.SLOW_SECONDS}; cat' &"
     f" nc -ll -p {contract.ECHO} -e cat"
 )
 

@@ -20,14 +20,15 @@ from sluice_kube.resources import Object
 
 from support.eventually import eventually
 
-ECHO, NAME, NUMBERS, CLOSED = 7000, 7001, 7002, 7003
-"""A Pod echoes its input, sends its name, sends the numbers up to `COUNT`, or refuses."""
-COUNT = 1_000_000
+ECHO, NAME, NUMBERS, CLOSED, SLOW = 7000, 7001, 7002, 7003, 7004
+"""A Pod echoes its input, sends its name, sends the numbers up to `COUNT`, refuses, or echoes its
+input after `SLOW_SECONDS`."""
+COUNT, SLOW_SECONDS = 1_000_000, 3
 LABELS = {"app": "forwarded"}
 CONTAINER_PORTS = [{"name": "echo", "containerPort": ECHO}]
 SERVICE_PORTS = [
     {"name": "echo", "port": 80, "targetPort": "echo"},
-    *({"name": f"p{port}", "port": port} for port in (NAME, NUMBERS, CLOSED)),
+    *({"name": f"p{port}", "port": port} for port in (NAME, NUMBERS, CLOSED, SLOW)),
 ]
 MEMBER, VIEWER = "member", "viewer"
 """Both users may list Pods, but only the member may forward ports."""
@@ -127,6 +128,12 @@ class PortForwardContract:
             connection.sendall(b"\x01last")
             connection.shutdown(socket.SHUT_WR)
             assert receive(connection, 5) == b"\x01last"
+
+    def test_a_client_that_has_stopped_sending_receives_a_slow_response(self, site: Site) -> None:
+        with forward(site, SLOW) as port, connect(port) as connection:
+            connection.sendall(b"request")
+            connection.shutdown(socket.SHUT_WR)
+            assert receive(connection, 7) == b"request"
 
     def test_a_cancelled_download_does_not_affect_the_next(self, site: Site) -> None:
         with forward(site, NUMBERS) as port:

@@ -23,6 +23,7 @@ class DoubleSite:
             contract.ECHO: echo,
             contract.NAME: lambda client: client.sendall(self.pod.encode()),
             contract.NUMBERS: lambda client: client.sendall(LINES),
+            contract.SLOW: echo_slowly,
         }
         self.ports = {port: serve(program, servers) for port, program in programs.items()}
         api.denied[contract.VIEWER].add("pods/portforward")
@@ -46,6 +47,11 @@ class DoubleSite:
 def echo(client):
     while block := client.recv(1 << 16):
         client.sendall(block)
+
+
+def echo_slowly(client):
+    threading.Event().wait(contract.SLOW_SECONDS)
+    echo(client)
 
 
 def serve(program, servers):

@@ -13,8 +13,9 @@ from selectors import EVENT_READ, EVENT_WRITE, DefaultSelector
 
 from websocket import ABNF, WebSocket, WebSocketException
 
-LINGER_SECONDS = 2.0
-"""How long the Pod may be silent after the client has stopped sending."""
+LINGER_SECONDS = 30.0
+"""How long the Pod may be silent after the client has stopped sending. A client that waits for a
+slow response looks like one that has left, and waiting for that one costs only an idle thread."""
 _DATA, _ERROR = b"\x00", b"\x01"
 _BLOCK_BYTES = 1 << 18
 _WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
