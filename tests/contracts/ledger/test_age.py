@@ -137,6 +137,27 @@ def test_a_clock_that_goes_back_counts_nothing_twice(ledger, world):
     assert counts(ledger.cohort_outcomes(due(first.cursor))) == (1, 1, 0)
 
 
+def write_with_wrong_clock(ledger, world, error):
+    world.clock.turn(error)
+    ledger.append_labels([truth(f"other{error}")])
+    world.clock.turn(-error)
+
+
+@pytest.mark.parametrize("error", [600.0, 400 * 24 * HOUR, -HOUR])
+def test_predictions_mature_on_time_after_a_write_with_a_wrong_clock(ledger, world, error):
+    ledger.append_predictions([answered("r0")])
+    write_with_wrong_clock(ledger, world, error)
+    start = ledger.present_tick()
+    world.clock.turn(TICK_SECONDS)
+    ledger.append_predictions([answered("r1"), answered("r2")])
+    ledger.append_labels([truth("r1")])
+    world.clock.turn(60)
+    assert counts(ledger.cohort_outcomes(due(start, maturity=60))) == (0, 0, 0)
+    world.clock.turn(2 * TICK_SECONDS)
+    ledger.append_labels([truth("r2")])
+    assert counts(ledger.cohort_outcomes(due(start, maturity=60))) == (2, 1, 0)
+
+
 def test_windows_add_up_however_often_they_are_read(world, ledger):
     whole: list[CohortOutcomes] = []
     worth: list[WorthOutcomes] = []

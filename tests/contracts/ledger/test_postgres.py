@@ -119,6 +119,15 @@ def test_a_clock_that_goes_back_does_not_reopen_a_day(ledger, database, calendar
     assert raw(database, "SELECT DISTINCT day FROM prediction") == [(FIRST_DAY + timedelta(2),)]
 
 
+def test_a_write_with_a_future_date_does_not_expire_records(ledger, database, calendar):
+    ledger.append_predictions([answered("r1")])
+    calendar.turn(90)
+    ledger.append_predictions([answered("r2")])
+    calendar.turn(-90)
+    ledger.maintain_partitions(days=30)
+    assert postgres_size(database) == 2
+
+
 def test_expired_days_are_dropped_whole(ledger, database, calendar):
     for number in range(4):
         ledger.append_predictions([answered(f"r{number}")])

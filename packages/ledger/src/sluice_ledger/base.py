@@ -20,7 +20,7 @@ from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
 from sluice_ledger.snapshot import Snapshot
 from sluice_ledger.subject_index import SubjectIndex
-from sluice_ledger.ticks import to_tick
+from sluice_ledger.ticks import TickClock
 from sluice_ledger.validation import validate_records
 
 
@@ -44,6 +44,7 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
     _name: str
     """The ledger's location, as shown in error messages."""
     _clock: Callable[[], float]
+    _ticks: TickClock
 
     def append_predictions(self, predictions: Iterable[Prediction]) -> int:
         """See `Ledger.append_predictions`."""
@@ -147,10 +148,9 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
 
     def _advance_tick(self) -> None:
         """Advance the tick, so that predictions mature even if nothing is written."""
-        now = to_tick(self._clock())
         with self._snapshot() as snapshot:
-            is_behind = snapshot.tick < now
-        if is_behind:
+            stored = snapshot.tick
+        if (now := self._ticks.advance(stored)) > stored:
             self._store_tick(now)
 
     def _admit(self, index: SubjectIndex, batches: Sequence[RecordBatch]) -> None:

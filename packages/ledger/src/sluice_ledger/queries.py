@@ -528,7 +528,7 @@ class SkewOutcomesQuery(OfRevision[SkewOutcomes], name="skew"):
 
     @override
     def evaluate(self, snapshot: Snapshot) -> SkewOutcomes:
-        values, now = self.to_dict(), snapshot.tick * TICK_SECONDS
+        values, now = self.to_dict(), snapshot.seconds
         ((last, checked),) = snapshot.select(sums.SKEW_LOG, values) or ((0, 0),)
         counts = {row[0]: row[1] for row in snapshot.select(sums.SKEW_VERDICTS, values)}
         equal, lag, _, unknown, wrong = (int(counts.get(one, 0)) for one in SkewVerdict)
@@ -661,7 +661,8 @@ class ServedAgesQuery(Query[logs.ServedAges], name="served-ages"):
             values = {"deployment": self.deployment, "revision": revision}
             ((tick,),) = snapshot.select(logs.LAST_SERVED, values)
             if arrived := snapshot.select(archive.LAST_SERVED, {**values, **scope})[0][0]:
-                tick = max(tick or 0, min(to_tick(arrived), snapshot.tick))
+                age = max(to_tick(snapshot.seconds) - to_tick(arrived), 0)
+                tick = max(tick or 0, snapshot.tick - age)
             if tick is not None:
                 seconds[revision] = (snapshot.tick - tick) * TICK_SECONDS
         return logs.ServedAges(seconds=seconds)
@@ -674,4 +675,4 @@ class ArchiveQuery(Query[archive.ArchiveStatus], name="archive"):
     @override
     def evaluate(self, snapshot: Snapshot) -> archive.ArchiveStatus:
         scope = archive.find_scope(snapshot.select, self.deployment)
-        return archive.read_status(snapshot.select, snapshot.tick * TICK_SECONDS, scope)
+        return archive.read_status(snapshot.select, snapshot.seconds, scope)

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import Any
 
 from sluice_ledger.records import Score, ScoreBins
+from sluice_ledger.ticks import TICK_SECONDS
 
 Rows = Sequence[Sequence[Any]]
 Values = Mapping[str, Any]
@@ -59,7 +60,14 @@ class Snapshot(ABC):
     last: int
     """Sequence number of the latest record."""
     tick: int
+    now: float
+    """The reader's time in seconds since the epoch. The tick can be ahead of it."""
     read_retention: Callable[[], timedelta | None]
+
+    @property
+    def seconds(self) -> float:
+        """The time of the tick, to compare with stored timestamps. It is never in the future."""
+        return min(self.tick * TICK_SECONDS, self.now)
 
     @abstractmethod
     def select(self, statement: str, values: Values) -> Rows:

@@ -1,10 +1,12 @@
 """Ticks: the ledger's own time intervals, which determine the age of each record.
 
 The tick comes from the writer's clock and never decreases from one commit to the next. Any tick
-before the current one is therefore final.
+before the current one is therefore final. After a write with a clock that was ahead, ticks continue
+from that time at the normal speed, so compare them only with other ticks.
 """
 
 import math
+from collections.abc import Callable
 
 TICK_SECONDS = 10
 """Resolution of record ages. Each tick costs one row or sum per revision."""
@@ -21,6 +23,23 @@ NEW_USER = -1
 def to_tick(seconds: float) -> int:
     """Return the tick of a time since the epoch."""
     return math.floor(seconds / TICK_SECONDS)
+
+
+class TickClock:
+    """One process's source of ticks, which keeps running while its clock is behind the ledger."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._lead_seconds = 0.0
+        """How far the ledger is ahead. If it were stored, two clocks would add to it in turn."""
+
+    def advance(self, stored: int) -> int:
+        """Return the current tick, given the latest one that the ledger has stored."""
+        now, lead = self._clock(), self._lead_seconds
+        gap = stored * TICK_SECONDS - now
+        has_caught_up = gap < lead / 2  # the clock was corrected, or the ledger was idle
+        self._lead_seconds = lead = max(gap, 0.0 if has_caught_up else lead)
+        return max(stored, to_tick(now + lead))
 
 
 def age_in_ticks(seconds: float) -> int:

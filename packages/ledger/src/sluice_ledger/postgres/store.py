@@ -46,7 +46,7 @@ from sluice_ledger.records import (
 )
 from sluice_ledger.retention import Retention
 from sluice_ledger.snapshot import Rows
-from sluice_ledger.ticks import to_tick
+from sluice_ledger.ticks import TickClock, to_tick
 from sluice_ledger.validation import validate_records
 
 _LOCK_ARCHIVE = f"SELECT pg_try_advisory_xact_lock({0x534C5541})"
@@ -103,7 +103,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
         self._archive = archive
         self._retention = retention
         self._secrets = secrets
-        self._clock = clock
+        self._clock, self._ticks = clock, TickClock(clock)
         self._engine = build_engine(url)
         self._name = self._engine.url.render_as_string(hide_password=True)
         try:
@@ -159,7 +159,8 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
         verb = "maintain the daily partitions"
         with self._write_transaction(verb) as (connection, present):
             make_days(connection, present.day)
-            first_day = present.day - timedelta(days=days)
+            # One write with a wrong date has moved `present.day` for good.
+            first_day = min(present.day, self._today()) - timedelta(days=days)
             expired = partition.list_expired_days(connection, first_day)
         dropped = tuple(takewhile(self._drop_day, expired))
         kept = min(expired[len(dropped) :], default=first_day)
@@ -240,7 +241,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
         if today > found.day:
             make_days(connection, today, ahead=0)
             connection.execute(text("UPDATE arrival SET write_day = :day"), {"day": today})
-        return found._replace(day=today, tick=max(found.tick, to_tick(self._clock())))
+        return found._replace(day=today, tick=self._ticks.advance(found.tick))
 
     @override
     @contextlib.contextmanager
@@ -276,6 +277,7 @@ class PostgresLedger(PostgresMonitoring, ArchivingLedger):
                 connection=connection,
                 last=last,
                 tick=tick,
+                now=self._clock(),
                 read_retention=partial(self._find_period, connection),
             )
 

@@ -43,7 +43,7 @@ from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
 from sluice_ledger.sqlite.snapshot import SqliteSnapshot
 from sluice_ledger.sqlite.write import SqliteWriter
-from sluice_ledger.ticks import to_tick
+from sluice_ledger.ticks import TickClock
 from sluice_ledger.validation import can_keep_blocks, validate_records
 
 BUSY_SECONDS = 10.0
@@ -99,7 +99,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             )
         self._path = path
         self._name = str(path)
-        self._clock = clock
+        self._clock, self._ticks = clock, TickClock(clock)
         self._lock = threading.Lock()
         self._parsers: dict[tuple[str, str], LabelParser] = {}
         self._last_target = 0
@@ -313,8 +313,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
         with self._transaction("write", "IMMEDIATE") as connection:
             self._load_targets(connection)
             last, tick, log_start = connection.execute(_POSITION).fetchone()
-            # A clock that moves backwards must not reopen a tick.
-            tick = max(tick, to_tick(self._clock()))
+            tick = self._ticks.advance(tick)
             yield connection, LedgerPosition(last, lookup.DAY, tick, log_start)
 
     @override
@@ -367,6 +366,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
                 connection=connection,
                 last=last,
                 tick=tick,
+                now=self._clock(),
                 read_retention=partial(expiry.read_retention, self._path),
             )
 
