@@ -68,3 +68,32 @@ def test_only_a_promoted_run_chooses_the_automatic_interval(outcome, days):
     assert not world.launcher.running
     world.advance(hours=21)
     assert world.launcher.running
+
+
+def test_an_unusual_refit_is_repeated_the_next_day_and_then_weekly():
+    world = shadow("Unusual")
+    world.advance(hours=23)
+    assert not world.launcher.running
+    world.advance(hours=2)
+    world.end_training(version=3)
+    world.set_status(attempt=3, candidate=world.revision(3), history=[superseded(world, 2)])
+    world.change(data="even more")
+    world.advance(days=6)
+    assert not world.launcher.running
+    world.advance(days=1)
+    assert world.launcher.running
+
+
+def superseded(world, version):
+    return {"number": version, "revision": world.revision(version), "outcome": "Superseded"}
+
+
+def test_a_refused_run_is_repeated_on_the_first_day_with_other_data():
+    world = RetrainingWorld(schedule="auto")
+    world.advance(days=7)
+    world.end_training(state="Refused")
+    world.advance(days=2, hours=1)
+    assert not world.launcher.running
+    world.change(data="repaired")
+    world.advance(days=1)
+    assert world.launcher.running

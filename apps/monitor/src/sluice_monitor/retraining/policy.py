@@ -268,9 +268,19 @@ def find_scheduled_time(seen: Observation) -> datetime | None:
     last = max(filter(None, served), default=seen.created_at)
     if seen.retraining.schedule != AUTO_SCHEDULE:
         return _find_next(seen.retraining.schedule, last)
-    # A broken run must not postpone the next one. Whole days keep the time of day.
-    days = next((run.status.every_days for run in seen.started[-1:] if run.is_in_charge), 0)
-    return seen.created_at + timedelta(days=(last - seen.created_at).days + (days or AUTO_DAYS))
+    days = (last - seen.created_at).days + _choose_days(seen.started)
+    return seen.created_at + timedelta(days=days)  # whole days keep the time of day
+
+
+def _choose_days(started: Sequence[Run]) -> int:
+    """Return the interval of `schedule: auto`. A broken run must not postpone the next model.
+
+    Most faults of a table are gone the next day, so a failed or doubtful run is repeated once.
+    """
+    if not started or started[-1].is_in_charge:
+        return next((run.status.every_days for run in started[-1:]), 0) or AUTO_DAYS
+    is_first = all(run.is_in_charge for run in started[-2:-1])
+    return 1 if is_first and not started[-1].status.verdict else AUTO_DAYS
 
 
 @lru_cache(maxsize=4096)
