@@ -1,12 +1,14 @@
 """Reconciliation scenarios for one deployment, on an in-memory API server."""
 
 import json
+from datetime import timedelta
 
 import pytest
 from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.types import Routes
-from sluice_kube.resources import EVENT, FINALIZER, MODEL_DEPLOYMENT, ROLLOUT_ACTION
+from sluice_kube.resources import EVENT, FINALIZER, MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN
+from sluice_operator.rollout.revision import run_name
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from support.kube.faults import FaultPlan, FaultyCluster
@@ -37,6 +39,18 @@ def test_the_first_model_is_adopted(serving):
     assert serving.status["phase"] == "Healthy"
     assert serving.status["stable"]["uri"] == V1
     assert serving.body["metadata"]["finalizers"] == [FINALIZER]
+
+
+@pytest.mark.parametrize("seconds", [1, 700])
+def test_the_record_of_a_corrected_first_model_names_the_model_that_served(operator, seconds):
+    operator.world.behaviours[typo := "s3://modles/v1"] = Behaviour(startup=timedelta(days=1))
+    operator.apply(typo)
+    operator.run(seconds)
+    operator.apply(V1)
+    operator.run(20)
+    runs = [operator.memory.get(ROLLOUT_RUN, NAMESPACE, run_name(KEY[1], n)) or {} for n in (1, 2)]
+    found = [(run["spec"]["uri"], run["status"]["outcome"]) for run in runs if run]
+    assert found == [(typo, "Superseded"), (V1, "Promoted")]
 
 
 def test_a_good_canary_is_promoted(serving):

@@ -95,9 +95,9 @@ def test_a_change_that_clients_can_notice_is_no_correction(edit):
 )
 def test_only_an_explicit_choice_replaces_the_first_server(changes, first):
     before = status(phase=Phase.INITIALIZING, stable=None, candidate=FIRST, weight=0)
-    assert (
-        decide(spec(**changes), before, observe(before)).status.candidate.server.url == first["url"]
-    )
+    between = decide(spec(**changes), before, observe(before)).status  # it ends a replaced attempt
+    after = decide(spec(**changes), between, observe(between)).status
+    assert after.candidate.server.url == first["url"]
 
 
 @pytest.mark.parametrize(
@@ -145,7 +145,9 @@ def test_opening_other_paths_runs_no_steps_and_renames_no_stored_revision():
 @pytest.mark.parametrize(
     ("credentials", "access", "is_open"),
     [
-        (None, None, True),
+        (None, None, False),
+        (None, {"anonymous": True}, True),
+        ("Secret", None, True),
         ("Secret", {"anonymous": True}, True),
         ("Caller", None, False),
         (None, {"tokens": {}}, False),

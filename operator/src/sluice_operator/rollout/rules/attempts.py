@@ -39,10 +39,12 @@ def supersede_candidate(spec: Spec, status: Status, seen: Observation) -> RuleRe
         return None
     if status.stable == wanted:
         return start_rollback(status, seen.now, Outcome.REVERTED, _format_reverted(wanted))
-    cause = Message(
-        "Superseded", f"The spec changed to another model, {wanted.name}", revision=wanted.name
-    )
-    return start_rollback(status, seen.now, Outcome.SUPERSEDED, cause)
+    return start_rollback(status, seen.now, Outcome.SUPERSEDED, _format_superseded(wanted))
+
+
+def _format_superseded(wanted: Revision) -> Message:
+    text = f"The spec changed to another model, {wanted.name}"
+    return Message("Superseded", text, revision=wanted.name)
 
 
 def _format_reverted(wanted: Revision) -> Message:
@@ -86,11 +88,19 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
     if status.stable is not None:
         return None
     wanted = _choose_first_model(spec, status, seen)
+    if status.candidate and status.candidate.name != wanted.name and seen.rules >= PROOF_RULES:
+        name, cause = status.candidate.name, _format_superseded(wanted)
+        ended = drop_first_model(spec, status, seen, Outcome.SUPERSEDED, cause)
+        text = f"{name} was removed: {cause}"
+        message = Message("CandidateRemoved", text, revision=name, detail=cause)
+        return with_event(ended, seen.now, "Superseded", message)
     if wanted.name in status.rejected and not wanted.server:
         idle = replace(enter_phase(status, Phase.PENDING, seen.now), candidate=None)
         return stay(idle, describe_rejection(status, wanted, seen))
     if status.candidate != wanted:
         number = status.attempt if status.history else 1  # log-only mode can start again
+        if seen.rules >= PROOF_RULES:  # the record of an attempt names one model
+            number = status.attempt + (status.candidate is None)
         first = replace(
             enter_phase(status, Phase.PENDING, seen.now), candidate=wanted, attempt=number
         )
@@ -103,6 +113,17 @@ def deploy_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRes
     if wanted.name in seen.serving.ready and seen.serving.routes == status.routing.routes:
         return _finish_first_model(spec, status, seen)
     return _wait_for_first_model(spec, status, seen)
+
+
+def drop_first_model(
+    spec: Spec, status: Status, seen: Observation, outcome: Outcome, cause: str
+) -> Status:
+    """End the attempt of a first model that has not become stable, if there is one."""
+    if status.stable is not None:
+        return status
+    if status.candidate and seen.rules >= PROOF_RULES:
+        status = replace(status, history=add_to_history(status, seen.now, outcome, cause, spec))
+    return replace(enter_phase(status, Phase.PENDING, seen.now), candidate=None)
 
 
 def _choose_first_model(spec: Spec, status: Status, seen: Observation) -> Revision:

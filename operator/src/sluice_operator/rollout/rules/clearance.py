@@ -16,10 +16,10 @@ from sluice_core.types import DesiredTraffic, Event, Observation, Revision, Rout
 
 from sluice_operator.rollout.revision import build_revision, use_baseline
 from sluice_operator.rollout.rules.actions import build_ignored_event
+from sluice_operator.rollout.rules.attempts import drop_first_model
 from sluice_operator.rollout.rules.promotion import bake
 from sluice_operator.rollout.rules.result import (
     RuleResult,
-    enter_phase,
     start_rollback,
     stay,
     with_event,
@@ -117,16 +117,20 @@ def _check(
         return None
     if subject != status.candidate:
         unmet = _list_unmet(seen, _find_start_effects(spec, status))
-        return _wait(_drop_first_model(status, seen), seen, subject, unmet) if unmet else None
-    return _check_running(status, seen, proposed)
+        cause = _format_unmet("NotCleared", f"{subject.uri} is not cleared", unmet)
+        dropped = drop_first_model(spec, status, seen, Outcome.WITHDRAWN, cause)
+        return _wait(dropped, seen, subject, unmet) if unmet else None
+    return _check_running(spec, status, seen, proposed)
 
 
-def _check_running(status: Status, seen: Observation, proposed: RuleResult) -> RuleResult | None:
+def _check_running(
+    spec: Spec, status: Status, seen: Observation, proposed: RuleResult
+) -> RuleResult | None:
     assert status.candidate is not None
     has_requests = status.stable is None or status.weight or status.mirror
     stopping = {Effect.STOP, Effect.SIGN_OFF} if has_requests else {Effect.STOP}
     if unmet := _list_unmet(seen, frozenset(stopping)):
-        return _withdraw(status, seen, unmet)
+        return _withdraw(spec, status, seen, unmet)
     after = proposed.status
     unmet = _list_unmet(seen, _find_progress_effects(status, after))
     if not unmet:
@@ -197,19 +201,16 @@ def _keep_baking(
     return replace(waiting, events=(*baking.events, *waiting.events))
 
 
-def _drop_first_model(status: Status, seen: Observation) -> Status:
-    if status.stable is not None:
-        return status
-    return replace(enter_phase(status, Phase.PENDING, seen.now), candidate=None)
-
-
-def _withdraw(status: Status, seen: Observation, unmet: tuple[Requirement, ...]) -> RuleResult:
+def _withdraw(
+    spec: Spec, status: Status, seen: Observation, unmet: tuple[Requirement, ...]
+) -> RuleResult:
     """Remove the candidate without rejecting it, so that it starts again once it is cleared."""
     assert status.candidate is not None
     cause = _format_unmet("NotCleared", f"{status.candidate.uri} is not cleared", unmet)
     if status.stable is not None:
         return start_rollback(status, seen.now, Outcome.WITHDRAWN, cause)
-    waiting = _wait(_drop_first_model(status, seen), seen, status.candidate, unmet)
+    dropped = drop_first_model(spec, status, seen, Outcome.WITHDRAWN, cause)
+    waiting = _wait(dropped, seen, status.candidate, unmet)
     stopped = Event(at=seen.now, reason="Stopped", message=cause, warning=True)
     return replace(waiting, events=(stopped, *waiting.events))
 
