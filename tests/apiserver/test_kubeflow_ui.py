@@ -81,3 +81,13 @@ def test_another_alias_or_model_is_not_replaced(plane, namespace, deploy, uri):
     with pytest.raises(ProjectError, match=uri) as raised:
         deploy(SECOND)
     assert raised.value.code == "DeploymentHasAnotherModel"
+
+
+def test_a_slow_run_does_not_replace_a_later_version(deploy):
+    later = deploy(replace(SECOND, number="10"))
+    assert deploy(SECOND) == later
+
+
+def test_a_later_run_can_return_to_a_version_that_it_reuses(deploy):
+    deploy(SECOND)
+    assert deploy(replace(FIRST, newest="2"))["model"]["uri"] == FIRST.uri

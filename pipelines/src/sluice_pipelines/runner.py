@@ -57,6 +57,8 @@ class TrainingResult:
 
     model_name: str
     version: str
+    newest: str = ""
+    """The model's highest version at registration. It is higher if the run reused a version."""
     run_id: str
     """The MLflow run ID."""
     digest: str
@@ -216,6 +218,7 @@ def build_result(
     return TrainingResult(
         model_name=facts["name"],
         version=facts["version"],
+        newest=facts.get("newest", ""),
         run_id=facts["run"],
         digest=facts["digest"],
         source=facts["source"],

@@ -8,6 +8,7 @@ import pytest
 from sluice._tasks import run_request
 from sluice.services.deploy import task as rollout_task
 from sluice_client.tasks import Runner, TaskError
+from sluice_components.registry import connect
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.local_mode.lock import hold_lock
@@ -175,3 +176,20 @@ def test_the_real_program_reports_progress_and_stops_by_itself(runner, tmp_path,
 def test_the_deploy_task_passes_on_the_batch_option(runner):
     with pytest.warns(UserWarning, match="needs online requests"):
         runner.deploy(GOOD, name=NAME, batch=True)
+
+
+@pytest.mark.slow
+def test_the_result_of_a_slow_training_does_not_replace_a_later_version(laptop, runner, tmp_path):
+    (workspace := tmp_path / "workspace").mkdir(exist_ok=True)
+    client = connect(f"sqlite:///{workspace / 'mlflow.db'}")
+    client.create_registered_model(NAME)
+    for number in "12":
+        client.create_model_version(NAME, str(tmp_path / number))
+        client.set_registered_model_alias(NAME, "challenger", number)
+    first, second = (
+        {"name": NAME, "version": number, "digest": "", "workspace": str(workspace)}
+        for number in (1, 2)
+    )
+    runner.deploy(second)
+    assert "registered later" in str(fail("Superseded", runner.deploy, first))
+    assert runner.deploy(f"models:/{NAME}/1")["model"] == f"models:/{NAME}/1"

@@ -42,6 +42,7 @@ from sluice_components.registry import (
     Reference,
     RegisteredVersion,
     connect,
+    newest_version,
     version_by_alias,
     version_by_digest,
 )
@@ -96,13 +97,14 @@ def register(
 def _register(
     folder: Path, location: RegistryLocation, report: Path | None, serving: ServingReport | None
 ) -> tuple[RegisteredVersion, dict[str, str]]:
-    """Return the version, and either the key's ID or why it was not used, if there is a key."""
+    """Return the version, with `newest` and either the key's ID or why it was not used."""
     package = open_complete_package(folder)
     key = find_signing_key()
     client = _connect_with_retry(location.tracking_uri)
     is_accepted = package.is_imported or read_evaluation(package).accepted
     if is_accepted:
         require_serving_report(package, serving)
+    before = newest_version(client, location.name)
     version = _find_reusable_version(client, package, location, is_accepted=is_accepted)
     if version is None or (serving and serving.refusals):
         try:
@@ -124,8 +126,18 @@ def _register(
     if pod := os.environ.get("KFP_POD_NAME"):
         client.set_model_version_tag(location.name, version.version, KUBEFLOW_POD_TAG, pod)
     _record(client, package, location, version)  # before the alias can start a rollout
-    client.set_registered_model_alias(location.name, location.alias, version.version)
-    return version, signing
+    newest = max(version.version, (before or version).version, key=int)
+    _move_alias(client, location, version, newest)
+    return version, signing | {"newest": newest}
+
+
+def _move_alias(
+    client: Any, location: RegistryLocation, version: RegisteredVersion, newest: str
+) -> None:
+    """Move the alias, unless a later run has registered a version and moved it meanwhile."""
+    current = version_by_alias(client, location.name, location.alias)
+    if current is None or int(current.version) <= int(newest):
+        client.set_registered_model_alias(location.name, location.alias, version.version)
 
 
 def _record(

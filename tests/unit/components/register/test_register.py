@@ -2,7 +2,7 @@
 
 import json
 import shutil
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import pytest
@@ -171,6 +171,26 @@ def test_the_report_is_stored_with_the_run(trips, shelf, tmp_path):
     made = register_plain(str(trips), plain, str(tmp_path / "report"))
     files = connect(shelf.tracking_uri).list_artifacts(made["run"])
     assert {file.path for file in files} == {"evaluation.html", "package"}
+
+
+def test_a_run_that_reuses_a_version_moves_the_alias_and_names_the_newest(trips, shelf, tmp_path):
+    first, client = register(trips, shelf), connect(shelf.tracking_uri)
+    client.create_model_version(shelf.name, first.source)
+    client.set_registered_model_alias(shelf.name, shelf.alias, "2")
+    (report := tmp_path / "report").write_text("")
+    made = register_plain(str(trips), asdict(shelf), str(report))
+    assert (made["version"], made["newest"]) == ("1", "2")
+    assert version_by_alias(client, shelf.name, shelf.alias) == first
+
+
+def test_a_slow_run_leaves_the_alias_on_a_later_version(trips, shelf, monkeypatch):
+    def register_another(client, _package, _location, version):
+        client.create_model_version(shelf.name, version.source)
+        client.set_registered_model_alias(shelf.name, shelf.alias, "2")
+
+    monkeypatch.setattr("sluice_components.register.stage._record", register_another)
+    assert register(trips, shelf).version == "1"
+    assert version_by_alias(connect(shelf.tracking_uri), shelf.name, shelf.alias).version == "2"
 
 
 def test_a_package_below_a_folder_with_odd_characters_is_found_again(trips, shelf, tmp_path):

@@ -9,6 +9,8 @@ from threading import Lock
 from typing import Any, Final
 
 from sluice_base.text import Text
+from sluice_components.deploy.stage import ModelVersion as RunVersion
+from sluice_components.deploy.stage import describe_ended_rollout, describe_later_version
 from sluice_components.errors import RegistrationError
 from sluice_components.project.yaml_document import parse_value
 from sluice_components.register.audit import build_registration_event
@@ -28,8 +30,10 @@ from sluice_operator.rollout.batches import needs_requests
 from sluice_operator.rollout.quality import find_quality_gates
 from sluice_package.package import ModelPackage
 
+from sluice.errors import RolloutError
 from sluice.services.approvals.attach import attach_to_deployments
 from sluice.services.audit_log.events import forward_training, submit_event
+from sluice.services.defaults import ALIAS
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.model_version import ModelVersion
@@ -76,6 +80,8 @@ class DeployRequest:
     labels: Labels | None = None
     """How labels arrive, for the default policy of a new deployment."""
     is_batch: bool = False
+    is_from_run: bool = False
+    """Whether an automatic run trained the model. It then never replaces a later version."""
     annotate: Callable[[Object, Model], Mapping[str, str]] = lambda _body, _model: {}
     """Returns annotations to write with the spec, for the current object and the exact model."""
 
@@ -126,7 +132,13 @@ def deploy_model(target: Target, workspace: Path, request: DeployRequest) -> tup
         if is_governed(place.rollouts, body or {"spec": request.policy}):
             release = _pin(release, body or {})
         if body:
-            _update(target, name, request, release.model, partial(_replace_package, place, release))
+            _update(
+                target,
+                name,
+                request,
+                release.model,
+                partial(_replace_package, place, release, request),
+            )
         else:
             _create(place, name, release, request)
     if release.must_pin:
@@ -350,6 +362,8 @@ def _update(
         before = get_model_uri(body["spec"]["model"])
         if parse_alias(before) and get_model_uri(spec["model"]) != before:
             warn(f"{name} no longer follows {before}; to follow it again, deploy that URI")
+        if ended := describe_ended_rollout(body, exact.uri):
+            inform(f"{name}: {ended}")
         _warn_about_kept_policy(name, wanted.deployments[0].spec, request)
 
     for _ in range(_ATTEMPTS - 1):
@@ -372,13 +386,32 @@ def _warn_about_kept_policy(name: str, spec: Spec, request: DeployRequest) -> No
         )
 
 
-def _replace_package(place: _Place, release: _Release, body: Object) -> Object:
+def _require_latest_run(place: _Place, uri: str, body: Object) -> None:
+    """Fail for the version of an outdated run. A later run that reuses it has moved the alias."""
+    own = parse_version(uri)
+    assert own is not None
+    kept = describe_later_version(body, RunVersion(name=own.name, number=own.version, digest=""))
+    if not kept:
+        return
+    with suppress(ModelNotFoundError):
+        if place.registry.find_version(f"models:/{own.name}@{ALIAS}").version == own.version:
+            return
+    raise RolloutError(
+        kept.removesuffix("."), hint="to deploy it anyway, pass its URI", code="Superseded"
+    )
+
+
+def _replace_package(
+    place: _Place, release: _Release, request: DeployRequest, body: Object
+) -> Object:
     if "uri" not in body["spec"]["model"]:
         raise SpecError(
             f"{body['metadata']['name']} is for a server of your own, not for a model package",
             hint="deploy the package under another name",
             code="ConflictingArguments",
         )
+    if request.is_from_run:
+        _require_latest_run(place, release.model.uri, body)
     model = _choose_model(place, body, release)
     return {**body["spec"]["model"], "uri": model.uri, "digest": model.digest or None}
 

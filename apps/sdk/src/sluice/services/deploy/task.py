@@ -74,7 +74,8 @@ def deploy_once(
         kept = [*_read_keys(body).items(), (key, asdict(writes[-1]))][-_KEPT_KEYS:]
         return {ANNOTATION: json.dumps(dict(kept))} if key else {}
 
-    deploy_model(target, workspace, replace(request, annotate=annotate))
+    is_from_run = not isinstance(request.model, str)
+    deploy_model(target, workspace, replace(request, annotate=annotate, is_from_run=is_from_run))
     inform(f"{name}: deployed {hide_passwords(writes[-1].model)}")
     return writes[-1]
 

@@ -5,7 +5,12 @@ from pathlib import Path
 from typing import Final
 
 from sluice_components.cluster import OPTIONS
-from sluice_components.deploy.stage import ModelVersion
+from sluice_components.deploy.stage import (
+    PRECONDITIONS,
+    ModelVersion,
+    describe_ended_rollout,
+    describe_later_version,
+)
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import parse_value
 from sluice_core.api.server import get_model_uri
@@ -47,7 +52,7 @@ def deploy_release(cluster: KubernetesClient, release: Release, package: ModelPa
     """
     existing = cluster.get(MODEL_DEPLOYMENT, release.namespace, release.name)
     if existing is not None:
-        return _change_model(cluster, existing, release)
+        return list(filter(None, _change_model(cluster, existing, release)))
     gate = build_default_gate(package, has_labels=True)
     manifest = parse_value(format_deployment(release.name, release.version.uri, gate))
     manifest["metadata"] = {"name": release.name, "namespace": release.namespace}
@@ -66,9 +71,12 @@ def _change_model(cluster: KubernetesClient, existing: Object, release: Release)
     uri = get_model_uri(current)
     if uri == version.uri:
         return [f"The ModelDeployment {release.name} already has this version."]
+    if kept := describe_later_version(existing, version):
+        return [kept]
+    ended = describe_ended_rollout(existing, version.uri)
     if uri == f"models:/{version.name}@{release.alias}" and not current.get("digest"):
         follows = f"The ModelDeployment {release.name} follows the alias {release.alias}."
-        return [follows, _describe_policy(existing)]
+        return [follows, ended, _describe_policy(existing)]
     if not uri.startswith(f"models:/{version.name}/"):
         raise ProjectError(
             f"{version.uri} is registered but not deployed, because the ModelDeployment"
@@ -78,11 +86,10 @@ def _change_model(cluster: KubernetesClient, existing: Object, release: Release)
         )
     # A digest that the owner did not ask for would block the owner's next change of the URI.
     model = {"uri": version.uri} | ({"digest": version.digest} if current.get("digest") else {})
-    keys = ("name", "namespace", "uid", "resourceVersion")
-    metadata = {key: existing["metadata"][key] for key in keys}
+    metadata = {key: existing["metadata"][key] for key in ("name", "namespace", *PRECONDITIONS)}
     cluster.apply(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": {"model": model}})
     changed = f"Changed the ModelDeployment {release.name} from {uri} to {version.uri}."
-    return [changed, _describe_policy(existing)]
+    return [changed, ended, _describe_policy(existing)]
 
 
 def _describe_policy(deployment: Object) -> str:

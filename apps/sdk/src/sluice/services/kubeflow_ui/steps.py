@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 from uuid import uuid4
 
-from sluice_components.deploy.stage import ModelVersion
+from sluice_components.deploy.stage import CONFLICT_PAUSES, ModelVersion
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.fingerprint import fingerprint_plain
 from sluice_components.ingest.open_source import open_files
@@ -85,9 +85,7 @@ def finish_training(
         package: The folder of the model package.
         summary: The Markdown file to write.
     """
-    version = ModelVersion(
-        name=registered["name"], number=registered["version"], digest=registered["digest"]
-    )
+    version = ModelVersion.parse(registered)
     lines = [f"Registered {version.uri} with the alias {target['alias']}."]
     if target["deploy"]:
         release = Release(
@@ -97,8 +95,9 @@ def finish_training(
             alias=target["alias"],
         )
         cluster, opened = connect(), ModelPackage.open(Path(package), version.digest)
-        # The operator's status updates also change the resource version.
-        lines += retry(lambda: deploy_release(cluster, release, opened), ConflictError, (0.2,) * 5)
+        lines += retry(
+            lambda: deploy_release(cluster, release, opened), ConflictError, CONFLICT_PAUSES
+        )
         lines.append(f"To follow it, run: sluice rollout get {release.name} -n {release.namespace}")
     else:
         lines.append("To deploy this version, clone the run and set deploy to true.")

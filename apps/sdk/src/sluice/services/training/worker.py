@@ -97,8 +97,11 @@ def _train(request: dict[str, Any], runner: ModuleRunner, reporter: _Reporter) -
     if settings.deploy:
         version = {"name": result.model_name, "version": result.version, "digest": result.digest}
         wait_seconds = settings.deploy.wait.total_seconds()
-        summary["deployed"] = deploy_plain(request["manifest"], version, wait_seconds)
-        lines.append(f"applied the ModelDeployment {summary['deployed']['name']}")
+        version["newest"] = result.newest
+        summary["deployed"] = deployed = deploy_plain(request["manifest"], version, wait_seconds)
+        if deployed["phase"] != "Superseded":
+            lines.append(f"applied the ModelDeployment {deployed['name']}")
+        lines += filter(None, [deployed["note"]])
     return {"result": summary, "text": "\n".join([*lines, "The report is in the MLflow run."])}
 
 
