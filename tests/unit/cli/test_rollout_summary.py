@@ -183,7 +183,14 @@ def test_limited_scaling_is_shown(body):
 
 @pytest.mark.parametrize(
     "kind",
-    ["LabelsOnTime", "PredictionsArchived", "InputsRecorded", "ModelUnchanged", "NameUnique"],
+    [
+        "LabelsOnTime",
+        "PredictionsArchived",
+        "PredictionsRecorded",
+        "InputsRecorded",
+        "ModelUnchanged",
+        "NameUnique",
+    ],
 )
 @pytest.mark.parametrize("status", ["True", "False"])
 def test_trouble_behind_a_healthy_deployment_is_shown_and_needs_a_person(laptop, kind, status):

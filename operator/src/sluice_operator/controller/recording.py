@@ -17,12 +17,13 @@ from sluice_ledger.retention import compute_needed_days
 from sluice_operator.backend.objects import parse_quantity
 from sluice_operator.controller.archive_condition import PREDICTIONS_ARCHIVED, describe_archive
 from sluice_operator.controller.audit.sender import OpenLedger
+from sluice_operator.controller.drop_condition import PREDICTIONS_RECORDED, describe_drops
 from sluice_operator.controller.label_sync import LABELS_ON_TIME, LabelSync
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.rollout.conditions import Condition
 
 REFRESH_SECONDS, LOCAL_REFRESH_SECONDS = 60.0, 3.0
-_IDLE_FACTOR = 10
+_IDLE_FACTOR = 3
 """How much longer the interval is for a deployment that has nothing to report."""
 _MAX_BYTES = 2**62
 
@@ -118,10 +119,11 @@ class RecordingSync:
     def _check_others(
         self, key: Key, maturity: timedelta | None, before: Iterable[Condition]
     ) -> Iterator[Condition]:
-        """Yield the conditions of the labels and the archive, or the last one if a check fails."""
+        """Yield the conditions of labels, drops and the archive. A failed check keeps the last."""
         ledger = self._ledgers[key[0]]
         for kind, check in (
             (LABELS_ON_TIME, partial(self._labels.sync, ledger, key, maturity)),
+            (PREDICTIONS_RECORDED, partial(describe_drops, ledger, key[1], datetime.now(UTC))),
             (PREDICTIONS_ARCHIVED, partial(describe_archive, ledger, key[1])),
         ):
             try:

@@ -88,6 +88,8 @@ class DocumentKind(StrEnum):
     """The labels that a rollout needs. There is one per deployment, written by the operator."""
     REVIEW_DRAWS = "review-draws"
     """The pairs that were drawn for review. Named by candidate and written by the ledger."""
+    DROPPED = "dropped"
+    """How many served predictions were not recorded. Written by a deployment's model servers."""
     LOG_POLICY = "log-policy"
     """The versions that applications may log. One per deployment, written by the operator."""
 

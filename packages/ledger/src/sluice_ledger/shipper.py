@@ -69,16 +69,18 @@ class Shipper:
         open_ledger: Callable[[], Ledger],
         targets: Sequence[Target] = (),
         on_damaged: Callable[[int], object] | None = None,
+        report: Callable[[Ledger], object] | None = None,
     ) -> None:
         """Create the shipper. Opening the ledger can fail, so the thread does it with retries.
 
         `targets` are declared each time the ledger is opened, before any prediction is sent.
-        `on_damaged` is called with each increase of `state.damaged`.
+        `on_damaged` is called with each increase of `state.damaged`, and `report` after each
+        shipment.
         """
         self._spool = spool
         self._targets = tuple(targets)
         self._open_ledger = open_ledger
-        self._on_damaged = on_damaged
+        self._on_damaged, self._report = on_damaged, report
         self._ledger: Ledger | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="ledger-shipper", daemon=True)
@@ -164,6 +166,8 @@ class Shipper:
             with claim_segment(segment) as is_free:
                 if is_free or not skips_claimed:
                     self._ship(segment)
+        if self._report:
+            self._report(self._connect())
 
     def _ship(self, segment: Path) -> None:
         ledger = self._connect()

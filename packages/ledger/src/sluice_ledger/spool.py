@@ -89,7 +89,7 @@ def publish_abandoned(path: Path) -> bool:
     except FileNotFoundError:
         return False
     try:
-        if not _try_lock(descriptor):
+        if not try_lock(descriptor):
             return False
         _publish(path, os.fstat(descriptor).st_size)
     except FileNotFoundError:
@@ -105,7 +105,7 @@ def claim_segment(path: Path) -> Iterator[bool]:
     with ExitStack() as stack:
         is_free = True
         with suppress(OSError):  # reading the segment reports the error
-            is_free = _try_lock(stack.enter_context(path.open("rb")).fileno())
+            is_free = try_lock(stack.enter_context(path.open("rb")).fileno())
         yield is_free
 
 
@@ -115,13 +115,14 @@ def _try_create(path: Path) -> Segment | None:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_APPEND, 0o644)
     except FileExistsError:
         return None
-    if _try_lock(descriptor) and os.fstat(descriptor).st_nlink:
+    if try_lock(descriptor) and os.fstat(descriptor).st_nlink:
         return Segment(path, descriptor)
     os.close(descriptor)
     return None
 
 
-def _try_lock(descriptor: int) -> bool:
+def try_lock(descriptor: int) -> bool:
+    """Lock a file until it is closed, or return False if it is already locked."""
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:

@@ -2,7 +2,7 @@
 
 `record` never blocks on the disk and never raises. Predictions are dropped, and counted as such,
 only if the queue is full or they cannot be written before the process exits. A prediction reaches
-the spool after FLUSH_SECONDS plus one write, which bounds the loss from SIGKILL.
+the spool after FLUSH_SECONDS plus one write, which bounds the uncounted loss from SIGKILL.
 """
 
 import atexit
@@ -12,12 +12,13 @@ import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import cache, partial
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from sluice_ledger.blocks import PredictionBlock
+from sluice_ledger.dropped import DropCounter
 from sluice_ledger.errors import SpoolError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import Target, canonical_text
@@ -90,7 +91,9 @@ class SpoolWriter:
         labels: RevisionLabels,
         metrics: LedgerMetrics,
         queue_rows: int = QUEUE_ROWS,
+        counter: DropCounter | None = None,
     ) -> None:
+        self._counter = counter
         self._spool = spool
         self._labels = labels
         self._metrics = metrics
@@ -127,6 +130,12 @@ class SpoolWriter:
         elif not self._wake.is_set():
             self._wake.set()
 
+    def count_dropped(self, rows: int) -> None:
+        """Count predictions that will never reach the ledger."""
+        self._metrics.dropped.inc(rows)
+        if self._counter:
+            self._counter.add(rows)
+
     def close(self, within: float) -> bool:
         """Flush the queue and stop. Return False if that takes more than `within` seconds.
 
@@ -138,7 +147,9 @@ class SpoolWriter:
             self._thread.join(within)
         ended = not self._thread.is_alive()
         if self._rows:
+            self._is_failing = False  # the rows no longer wait
             self._drop(self._rows)
+            self._save_count()
         return ended
 
     def _has_room(self, rows: int) -> bool:
@@ -153,9 +164,21 @@ class SpoolWriter:
             self._wake.wait()
             self._closing.wait(FLUSH_SECONDS)
             self._wake.clear()
-            while not self._flush() and not self._closing.wait(RETRY_SECONDS):
+            while not self._flush() and self._wait_for_retry():
                 pass
         self._flush()
+
+    def _wait_for_retry(self) -> bool:
+        """Keep the count on disk current meanwhile. Return False if the writer is closing."""
+        for _ in range(round(RETRY_SECONDS / FLUSH_SECONDS)):
+            self._save_count()
+            if self._closing.wait(FLUSH_SECONDS):
+                return False
+        return True
+
+    def _save_count(self) -> None:
+        if self._counter:
+            self._counter.save(self._rows if self._is_failing else 0)
 
     def _flush(self) -> bool:
         """Write the queue to the spool, and return whether that succeeded."""
@@ -174,8 +197,9 @@ class SpoolWriter:
                     f" {len(batch)})",
                     error,
                 )
-                self._metrics.dropped.inc(sum(len(a.answer.predictions) for a in batch))
+                self.count_dropped(sum(len(a.answer.predictions) for a in batch))
             self._remove(batch)
+            self._save_count()
         return True
 
     def _write(self, batch: list[AnsweredRequest]) -> None:
@@ -201,7 +225,7 @@ class SpoolWriter:
             self._full = self._is_failing = False
 
     def _drop(self, rows: int) -> None:
-        self._metrics.dropped.inc(rows)
+        self.count_dropped(rows)
         if not self._full:  # once per overflow, not once per request
             self._full = True
             logger.error(
@@ -242,11 +266,14 @@ class PredictionRecorder:
         # The kubelet evicts a Pod whose volume exceeds its size, which deletes the whole spool.
         max_bytes = settings.spool_size * 9 // 10
         self._spool = spool = Spool(Path(settings.spool), max_bytes=max_bytes)
-        self._target = target
         self._linger_seconds = settings.linger_seconds
         self._url = settings.ledger
-        self._writer = SpoolWriter(spool, labels, self._metrics)
-        self._shipper = Shipper(spool, self._open_ledger, [target], self._metrics.dropped.inc)
+        self._counter = counter = DropCounter(Path(settings.spool), settings.deployment)
+        self._writer = writer = SpoolWriter(spool, labels, self._metrics, counter=counter)
+        self._build_shipper = partial(
+            Shipper, spool, self._open_ledger, [target], writer.count_dropped, counter.report
+        )
+        self._shipper = self._build_shipper()
         self._gauges = RecordingGauges(
             waiting=lambda: self._writer.waiting,
             ship_errors=lambda: self._shipper.state.failures,
@@ -254,6 +281,7 @@ class PredictionRecorder:
 
     def start(self) -> None:
         """Start the spool writer and the shipper."""
+        self._counter.save()
         self._writer.start()
         self._shipper.start()
         self._metrics.add(self._gauges)
@@ -271,14 +299,15 @@ class PredictionRecorder:
         self._writer.close(within=CLOSE_SECONDS)
         if self._shipper.stop(timeout=CLOSE_SECONDS) and not self._shipper.state.last_error:
             atexit.unregister(self._linger)
+        self._counter.close()
         self._metrics.remove(self._gauges)
 
     def _linger(self) -> None:
         """Delay process exit to drain an ephemeral spool, such as that of a Pod."""
         left = _find_deadline(self._linger_seconds) - time.monotonic()
-        if left <= 0 or not self._spool.segments():
+        if left <= 0 or not (self._spool.segments() or self._counter.has_unreported):
             return
-        shipper = Shipper(self._spool, self._open_ledger, [self._target])
+        shipper = self._build_shipper()
         if not shipper.drain(left):
             logger.error(
                 "The server is exiting with unsent predictions in its spool, which are lost if the"

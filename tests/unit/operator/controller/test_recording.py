@@ -1,5 +1,6 @@
 """The operator copies `spec.recording` to the ledger, and reports what is stored."""
 
+import time
 from dataclasses import replace
 from datetime import timedelta
 
@@ -8,6 +9,7 @@ from prometheus_client import CollectorRegistry
 from sluice.services.installation.target import Target
 from sluice.services.monitor.view import read_views
 from sluice_core.api.recording import Recording
+from sluice_ledger.dropped import Drop, report_drop
 from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
@@ -43,6 +45,17 @@ def test_condition_follows_the_setting_and_the_dropped_rows(sync, tmp_path):
     message = wait_for(sync, Recording(), "RowsDropped")
     assert all(part in message for part in ("2 rows", "3 rows dropped", "disk", "email"))
     assert "2 rows" in wait_for(sync, None, "Stopped")
+
+
+@pytest.mark.parametrize(("days", "status"), [(6, False), (8, True)])
+def test_dropped_predictions_are_reported_without_any_setting(sync, tmp_path, days, status):
+    at = time.time() - timedelta(days=days).total_seconds()
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        for source in "ab":
+            report_drop(ledger, Drop(source=source, deployment="churn", rows=1700, at=at))
+    (found,) = eventually(lambda: sync.observe(KEY, None), within=10)
+    assert (found.type, found.status) == ("PredictionsRecorded", status)
+    assert "3,400 predictions" in found.message
 
 
 def test_setting_applies_after_an_outage_and_ends_with_the_deployment(sync, tmp_path):

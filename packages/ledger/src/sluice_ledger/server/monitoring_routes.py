@@ -55,6 +55,8 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.CHALLENGERS): (Scope.WRITE,),
     ("GET", DocumentKind.CHALLENGERS): (Scope.WRITE, Scope.MONITOR),
     **{(verb, DocumentKind.LOG_POLICY): (Scope.OPERATE,) for verb in ("GET", "PUT", "DELETE")},
+    ("PUT", DocumentKind.DROPPED): (Scope.WRITE,),
+    ("GET", DocumentKind.DROPPED): (Scope.WRITE, Scope.READ, Scope.MONITOR),
     ("PUT", DocumentKind.VIEWS): (Scope.WRITE,),
     ("PUT", DocumentKind.BACKTEST): (Scope.RECORD, Scope.MONITOR),
     ("GET", DocumentKind.BACKTEST): (Scope.READ, Scope.RECORD, Scope.MONITOR, Scope.AUDIT),

@@ -81,6 +81,7 @@ _WARNINGS: Final = {
     ),
     ("NotificationsDelivered", "False"): (Topic.WARNING, "Notifications are not delivered."),
     ("LabelsOnTime", "False"): (Topic.NO_DATA, "Labels arrive too late, or are not imported."),
+    ("PredictionsRecorded", "False"): (Topic.WARNING, "Served predictions were not recorded."),
     ("PredictionsArchived", "False"): (Topic.WARNING, "Predictions are not archived."),
     ("InputsRecorded", "False"): (Topic.WARNING, "Recorded inputs are incomplete."),
     ("ModelUnchanged", "False"): (Topic.WARNING, "A model may have changed without a rollout."),

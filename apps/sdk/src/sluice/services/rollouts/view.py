@@ -56,6 +56,7 @@ _NOTES = {
 """The conditions that are shown on their own line, with that line's label."""
 _TROUBLES = {
     "LabelsOnTime": "labels",
+    "PredictionsRecorded": "ledger",
     "PredictionsArchived": "archive",
     "InputsRecorded": "recording",
     "GatewayReady": "gateway",
