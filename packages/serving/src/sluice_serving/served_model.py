@@ -15,7 +15,7 @@ from typing import Any
 import orjson
 from prometheus_client import Gauge
 from sluice_package.environment.requirements import Requirements
-from sluice_package.environment.store import was_created_since
+from sluice_package.environment.store import find_interpreter, was_created_since
 from sluice_package.errors import PackageError
 from sluice_package.package import ModelPackage
 
@@ -63,6 +63,9 @@ from sluice_serving.text import escape_line
 from sluice_serving.trace import TraceLog
 
 WATCH_SECONDS = 1.0
+RETRY_TIME_SHARE = 0.1
+"""The share of its time that a server without a model spends on checking for missing files."""
+MAX_RETRY_SECONDS = 10.0
 STUCK_CHECK_SECONDS = 5.0
 WARM_UP_SECONDS = 1.0
 logger = logging.getLogger("mlserver.sluice")
@@ -76,7 +79,7 @@ class ServedModel:
         self.name = name
         self.ready = False
         self.refused = ""
-        """Why the package was refused. Filling a view or creating an environment can end that."""
+        """Why the package was refused. A filled view, or files that appear later, can end that."""
         self.is_standalone = read_on_refused_package(extra) is OnRefusedPackage.STAY
         """Whether clients connect directly to this model's server, as in local mode."""
         self.inputs: list[TensorMetadata] = []
@@ -87,6 +90,8 @@ class ServedModel:
         self.service: ModelService | None = None
         self.settings: RuntimeSettings | None = None
         self._extra = extra
+        self._interpreter: Path | None = None
+        """The usable environment that the latest check after a refusal has found."""
         self._scheduler: Scheduler | None = None
         self._loaded: Gauge | None = None
         self._watch: asyncio.TimerHandle | None = None
@@ -112,8 +117,10 @@ class ServedModel:
             await self._warm_up()
         except (ServingError, PackageError, OSError) as error:
             self.refuse(error)
-            if self.service is None and isinstance(error, RefusedPackageError):
-                self._waiting = asyncio.create_task(self._wait_for_environment(folder, started))
+            was_read = isinstance(error, ServingError)
+            if self.service is None and (isinstance(error, RefusedPackageError) or not was_read):
+                waiting = self._wait_for_files(folder, started, was_read=was_read)
+                self._waiting = asyncio.create_task(waiting)
         else:
             self.ready, self.refused = True, ""
 
@@ -123,8 +130,9 @@ class ServedModel:
         Raises:
             HttpError: Unless the setting `refusal` is `stay`, which leaves the model unready.
         """
+        if self.refused != str(error):
+            logger.critical("Refused to serve %s: %s", self.name, error)
         self.refused = str(error)
-        logger.critical("Refused to serve %s: %s", self.name, error)
         if not self.is_standalone:
             raise HttpError(HTTPStatus.UNPROCESSABLE_ENTITY, str(error)) from error
 
@@ -287,15 +295,28 @@ class ServedModel:
             await self.unload()
         raise RefusedPackageError(reason, code="ViewNotFilled")
 
-    async def _wait_for_environment(self, folder: Path, since: float) -> None:
-        """Load the model again after `sluice environment create`, which the refusal may advise."""
-        try:
-            requirements = Requirements.read(await asyncio.to_thread(ModelPackage.open, folder))
-        except (PackageError, OSError):
-            return
-        while not was_created_since(requirements, since):  # noqa: ASYNC110 - another process writes it
-            await asyncio.sleep(WATCH_SECONDS)
+    async def _wait_for_files(self, folder: Path, since: float, *, was_read: bool) -> None:
+        """Load the model again once its package or environment has returned or was created."""
+        is_due, pause = False, WATCH_SECONDS
+        while not is_due:
+            await asyncio.sleep(pause)
+            began = time.monotonic()
+            is_due = await asyncio.to_thread(self._may_load, folder, since, was_read=was_read)
+            needed = (time.monotonic() - began) / RETRY_TIME_SHARE
+            pause = min(max(needed, pause + WATCH_SECONDS), MAX_RETRY_SECONDS)
+        await asyncio.sleep(0 if was_read else pause)  # such a load can fail again and again
         await self.load(folder)
+
+    def _may_load(self, folder: Path, since: float, *, was_read: bool) -> bool:
+        """A model that was read and rejected gets another try only with another environment."""
+        tried, self._interpreter = self._interpreter, None
+        try:
+            package = ModelPackage.open(folder)
+            self._interpreter = find_interpreter(package)
+            is_new = self._interpreter not in {None, tried}
+            return is_new or not was_read or was_created_since(Requirements.read(package), since)
+        except (PackageError, OSError):
+            return False
 
     async def _wait_for_views(self, lookup: FeatureLookup) -> None:
         while True:

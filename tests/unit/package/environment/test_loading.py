@@ -147,6 +147,24 @@ def test_a_refused_server_recovers_when_the_environment_is_created(package, tmp_
     assert (model.ready, model.refused) == (True, "")
 
 
+@pytest.mark.parametrize("missing", ["environment", "package", "file"])
+def test_a_refused_server_recovers_when_a_volume_returns(package, old, tmp_path, missing):
+    own = copy_package(package, tmp_path / "copy", own=True)
+    path = {"environment": old.parents[1], "package": own.folder, "file": own.folder / CHECK}
+    model = ServedModel("risk", {"revision": "risk-1", "refusal": "stay"})
+
+    async def serve():
+        away = path[missing].rename(tmp_path / "unmounted")
+        await model.load(own.folder)
+        assert model.refused
+        away.rename(path[missing])
+        await asyncio.wait_for(asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}), 60)
+        await model.unload()
+
+    asyncio.run(serve())
+    assert (model.ready, model.refused) == (True, "")
+
+
 def test_a_restarted_worker_finds_a_new_environment_and_checks_itself(package, old, tmp_path):
     predictor = load_predictor(package)
     shutil.rmtree(old.parents[1])
