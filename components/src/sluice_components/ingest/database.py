@@ -3,7 +3,7 @@
 import re
 import shutil
 from collections.abc import Generator, Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final, NoReturn
 from urllib.parse import quote
@@ -32,9 +32,23 @@ _POSTGRES: Final = re.compile(r"^postgres(ql)?(?=://)")
 """Matches URLs without a driver, because SQLAlchemy's default driver varies by version."""
 _TABLE: Final = re.compile(r"[\w$]+(\.[\w$]+)*")
 _REFUSED: Final = re.compile(
-    r"authentication|password|does not exist|denied|pg_hba|unknown database", re.IGNORECASE
+    r'authentication|password|login failed|" does not exist|(?<!or access )denied|pg_hba'
+    r"|unknown database",
+    re.IGNORECASE,
 )
 """Matches the connection errors that a retry cannot fix."""
+_HTTP_STATUS: Final = re.compile(r"\b(?:error|HTTP|status code):? (40[13]|408|429|50[0234])\b")
+"""Matches the statuses that concern the login or the server, as drivers that use HTTP show them."""
+_HTTP_REFUSALS: Final = frozenset({"401", "403"})
+_DIALECT_PACKAGES: Final = {
+    "awsathena": "PyAthena",
+    "bigquery": "sqlalchemy-bigquery",
+    "clickhousedb": "clickhouse-connect",
+    "databricks": "databricks-sqlalchemy",
+    "snowflake": "snowflake-sqlalchemy",
+    "trino": "trino",
+}
+_INSTALL: Final = "install it in Sluice's environment; in a cluster, add it to the image"
 _WITHOUT_DATA: Final = frozenset({"08", "28", "3D", "3F", "42", "53", "57", "58"})
 """SQLSTATE classes whose messages contain no data: connection, login, names, syntax, resources."""
 _CANCELLED: Final = frozenset({"40001", "40P01"})
@@ -85,12 +99,16 @@ def _find_sqlite_file(address: str, to: Path) -> str:
     return str(copy)
 
 
-def iter_query(address: str, query: str | None) -> Generator[pa.Table, None, None]:
+def iter_query(
+    address: str, query: str | None, *, own_names: bool = False
+) -> Generator[pa.Table, None, None]:
     """Yield the result of a query in chunks.
 
     Args:
         address: The database URL, with variables instead of passwords, or an SQLite file's path.
         query: A SELECT statement or a table name.
+        own_names: Whether to name the columns as the database does, so that they can be quoted.
+            SQLAlchemy converts the upper-case names of Snowflake and Oracle to lower case.
 
     Raises:
         SourceError: The database rejects the login or the query.
@@ -100,7 +118,8 @@ def iter_query(address: str, query: str | None) -> Generator[pa.Table, None, Non
     engine = create_engine(address, name)
     try:
         with connect(engine, name) as connection:
-            yield from _iter_rows(connection, query or _ask_for_query(connection, name), name)
+            query = query or _ask_for_query(connection, name)
+            yield from _iter_rows(connection, query, name, own_names=own_names)
     except DBAPIError as error:
         raise _build_error(error, name) from None
     finally:
@@ -141,10 +160,18 @@ def create_engine(address: str, name: str) -> sa.Engine:
     except ModuleNotFoundError as error:
         raise SourceError(
             f"{name}: this database needs the Python package {error.name}",
-            hint="install it in Sluice's environment",
+            hint=_INSTALL,
             code="MissingDatabaseDriver",
         ) from None
-    except (ArgumentError, NoSuchModuleError, ValueError):
+    except NoSuchModuleError:
+        package = _DIALECT_PACKAGES.get(parsed.get_backend_name())
+        needed = f"the Python package {package}" if package else "a dialect of SQLAlchemy"
+        raise SourceError(
+            f"{name}: {parsed.drivername}:// needs {needed}",
+            hint=f"check the scheme, or {_INSTALL}",
+            code="MissingDatabaseDriver",
+        ) from None
+    except (ArgumentError, ValueError):
         raise SourceError(
             f"{name}: invalid database URL",
             hint="use a URL such as postgresql://reader:$SHOP_PASSWORD@db.example/shop",
@@ -179,19 +206,24 @@ def connect(engine: sa.Engine, name: str) -> sa.Connection:
             hint="correct its user and options",
             code="InvalidAddress",
         ) from None
-    except (DBAPIError, OSError) as error:
+    except Exception as error:  # noqa: BLE001 - not every driver follows the DB-API
         said = _format_cause(error)
-        if _REFUSED.search(said):
-            raise SourceError(
-                f"{name}: the database rejected the login: {said}",
-                hint="check the URL and the environment variable with the password",
-                code="AuthenticationFailed",
-            ) from None
-        raise StoreUnavailableError(
-            f"{name}: the database is unavailable: {said}",
-            hint="check the host and port, and that it is running",
-            code="DatabaseUnavailable",
-        ) from None
+        is_refused = bool(_REFUSED.search(said)) or _find_status(said) in _HTTP_REFUSALS
+        raise _build_access_error(name, said, is_refused=is_refused) from None
+
+
+def _build_access_error(name: str, *causes: str, is_refused: bool) -> SourceError:
+    if is_refused:
+        return SourceError(
+            *(f"{name}: the database rejected the login: {one}" for one in causes),
+            hint="check the URL and the environment variable with the password",
+            code="AuthenticationFailed",
+        )
+    return StoreUnavailableError(
+        *(f"{name}: the database is unavailable: {one}" for one in causes),
+        hint="check the host and port, and that it is running",
+        code="DatabaseUnavailable",
+    )
 
 
 def expand_query(query: str, dialect: sa.Dialect) -> str:
@@ -203,23 +235,39 @@ def expand_query(query: str, dialect: sa.Dialect) -> str:
     return f"select * from {'.'.join(quoted)}"  # noqa: S608 - the query is the user's own
 
 
-def _iter_rows(connection: sa.Connection, query: str, name: str) -> Iterator[pa.Table]:
+def _iter_rows(
+    connection: sa.Connection, query: str, name: str, *, own_names: bool
+) -> Iterator[pa.Table]:
     text = expand_query(query, connection.dialect)
     is_described = keep_server_texts(connection)
     # Send the text verbatim. SQLAlchemy would treat `:` as a parameter, and drivers `%`.
-    found = connection.execution_options(
-        stream_results=True, max_row_buffer=ROWS, no_parameters=True
-    ).exec_driver_sql(text)
+    with _explain_failure(name):
+        found = connection.execution_options(
+            stream_results=True, max_row_buffer=ROWS, no_parameters=True
+        ).exec_driver_sql(text)
     if not found.returns_rows:
         raise SourceError(
             f"{name}: the query does not return a table",
             hint="use a SELECT statement in `query`",
             code="QueryReturnsNoTable",
         )
-    names = list(found.keys())
+    is_renamed = own_names and connection.dialect.requires_name_normalize
+    names = [one[0] for one in found.cursor.description] if is_renamed else list(found.keys())
     described = list(found.cursor.description) if is_described else None
-    while rows := found.fetchmany(ROWS):
+    fetch = _explain_failure(name)(found.fetchmany)
+    while rows := fetch(ROWS):
         yield build_chunk(names, rows, described)
+
+
+@contextmanager
+def _explain_failure(name: str) -> Iterator[None]:
+    """Convert any error of a driver, because not every driver follows the DB-API."""
+    try:
+        yield
+    except MemoryError:
+        raise
+    except Exception as error:  # noqa: BLE001 - see above
+        raise _build_error(error, name) from None
 
 
 def _ask_for_query(connection: sa.Connection, name: str) -> NoReturn:
@@ -231,14 +279,19 @@ def _ask_for_query(connection: sa.Connection, name: str) -> NoReturn:
     )
 
 
-def _build_error(failed: DBAPIError, name: str) -> SourceError:
-    """Build the error for a failed query or a lost connection."""
-    causes = _format_cause(failed), format_fault(failed.orig)
-    if failed.connection_invalidated:
+def _build_error(failed: Exception, name: str) -> SourceError:
+    """Build the error for a failed query. Some drivers connect only when they send one."""
+    cause = getattr(failed, "orig", failed)
+    causes = _format_cause(failed), format_fault(cause)
+    if getattr(failed, "connection_invalidated", False):
         return StoreUnavailableError(
             *(f"{name}: the connection was lost: {one}" for one in causes), code="ConnectionLost"
         )
-    if _find_state(failed.orig) in _CANCELLED:
+    chain = cause, cause.__cause__, cause.__context__
+    is_network = any(isinstance(one, OSError) for one in chain)
+    if not _find_state(cause) and ((status := _find_status(causes[0])) or is_network):
+        return _build_access_error(name, *causes, is_refused=status in _HTTP_REFUSALS)
+    if _find_state(cause) in _CANCELLED:
         return StoreUnavailableError(
             *(f"{name}: the database cancelled the query: {one}" for one in causes),
             hint="try again, and on a replica raise `max_standby_streaming_delay`",
@@ -253,6 +306,10 @@ def _format_cause(failed: Exception) -> str:
     """Return the database's message, without the statement that SQLAlchemy appends."""
     cause = getattr(failed, "orig", failed)
     return " ".join(str(_find_fields(cause).get("M", cause)).split())[:_LONGEST]
+
+
+def _find_status(message: str) -> str:
+    return found[1] if (found := _HTTP_STATUS.search(message)) else ""
 
 
 def _find_fields(cause: Any) -> dict[str, Any]:

@@ -12,6 +12,7 @@ from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.ingest.reader import column_names, read_source
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.source import Source
+from sqlalchemy.dialects.sqlite.base import SQLiteDialect
 from support.data.tables import contract
 from support.ledger.postgres_server import postgres
 from support.messages import raises
@@ -228,3 +229,62 @@ def test_an_asynchronous_driver_is_refused():
 def test_a_port_that_is_no_number_is_an_invalid_address():
     with raises(SourceError, "InvalidAddress", "invalid database URL"):
         rows(Source(path="postgresql://reader@127.0.0.1:port/shop"), "id")
+
+
+class HttpError(Exception):
+    """Like the errors of drivers that use HTTP, it is outside the DB-API hierarchy."""
+
+
+def build_lost_connection():
+    error = sqlite3.OperationalError("failed to execute")
+    error.__cause__ = ConnectionRefusedError(111, "Connection refused")
+    return error
+
+
+@pytest.mark.parametrize("method", ["connect", "do_execute_no_params"])
+@pytest.mark.parametrize(
+    ("error", "code"),
+    [
+        (HttpError("error 502: bad gateway"), "DatabaseUnavailable"),
+        (HttpError("error 429"), "DatabaseUnavailable"),
+        (HttpError("error 401: b'Unauthorized'"), "AuthenticationFailed"),
+        (build_lost_connection(), "DatabaseUnavailable"),
+    ],
+)
+def test_a_driver_may_fail_at_any_time_with_any_error(monkeypatch, method, error, code):
+    def fail(*_args, **_options):
+        raise error
+
+    monkeypatch.setattr(SQLiteDialect, method, fail)
+    with pytest.raises(SourceError) as caught:
+        list(database.iter_query("sqlite+pysqlite://", "SELECT 1"))
+    is_retried = isinstance(caught.value, StoreUnavailableError)
+    assert (caught.value.code, is_retried) == (code, code == "DatabaseUnavailable")
+
+
+@pytest.mark.parametrize(
+    ("message", "code"),
+    [
+        ("Unable to connect: the server is unavailable or does not exist", "DatabaseUnavailable"),
+        ("SQL Server does not exist or access denied", "DatabaseUnavailable"),
+        ("Login failed for user 'reader'", "AuthenticationFailed"),
+        ('FATAL: database "shop" does not exist', "AuthenticationFailed"),
+    ],
+)
+def test_a_stopped_server_is_not_a_rejected_login(monkeypatch, message, code):
+    def fail(*_args, **_options):
+        raise sqlite3.OperationalError(message)
+
+    monkeypatch.setattr(SQLiteDialect, "connect", fail)
+    with pytest.raises(SourceError) as caught:
+        list(database.iter_query("sqlite+pysqlite://", "SELECT 1"))
+    assert caught.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("scheme", "advice"), [("snowflake", "snowflake-sqlalchemy"), ("unheard", "check the scheme")]
+)
+def test_a_missing_dialect_is_not_an_invalid_url(scheme, advice):
+    with pytest.raises(SourceError, match=advice) as caught:
+        database.create_engine(f"{scheme}://reader@warehouse/shop", "shop")
+    assert caught.value.code == "MissingDatabaseDriver"
