@@ -8,12 +8,14 @@ import subprocess
 import sys
 import time
 import warnings
-from contextlib import closing, nullcontext
+from base64 import b64decode, b64encode
+from contextlib import closing
 from dataclasses import replace
 from datetime import date, timedelta
 from decimal import Decimal
 
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.parquet as pq
 import pytest
 import sluice
@@ -29,6 +31,7 @@ from sluice_ledger.monitoring import Document
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
+from sqlalchemy.dialects.sqlite.base import SQLiteDialect
 from support.file_size_limit import limit_file_size
 from support.ledger.rows import answered, truth
 from typer.testing import CliRunner
@@ -85,7 +88,6 @@ class Site:
 
 @pytest.fixture
 def site(tmp_path, monkeypatch):
-    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 2)
     monkeypatch.setattr(query_reader, "MAX_RANGES", 4)
     monkeypatch.setattr(sender, "BATCH", 10)
     with SqliteLedger(tmp_path / "ledger.db") as ledger:
@@ -124,19 +126,47 @@ def test_a_time_is_written_in_the_syntax_of_its_database(dialect, key, literal):
     assert query_reader.format_watermark(Part(key=key), dialect) == f"'{key}'"
 
 
+@pytest.fixture
+def dated_site(site, monkeypatch):
+    """A site at which any old history counts as large."""
+    monkeypatch.setattr(query_reader, "LARGE_ROWS", 1)
+    site.execute(
+        "DROP TABLE outcome; CREATE TABLE outcome (request_id, label, changed_at timestamp)"
+    )
+    return site
+
+
 @pytest.mark.filterwarnings("ignore:The default timestamp converter")
 @pytest.mark.parametrize("kind", ["timestamp", "text"])
-def test_the_next_run_compares_the_watermark_as_its_own_type(site, monkeypatch, kind):
+def test_the_next_run_compares_the_watermark_as_its_own_type(dated_site, monkeypatch, kind):
+    site = dated_site
     formats = query_reader.TimeLiterals(*["as_time('{}')"] * 3)
     monkeypatch.setitem(query_reader.TIME_LITERALS, "sqlite", formats)
     site.execute(f"DROP TABLE outcome; CREATE TABLE outcome (request_id, label, changed_at {kind})")
-    site.add(("r0", 1, "2026-03-01 12:00:00"))
+    site.add(("r0", 1, "2026-03-01 12:00:00"), ("r1", 1, "2999-01-01 12:00:00"))
     site.path = f"sqlite+pysqlite:///{site.path}?detect_types={sqlite3.PARSE_DECLTYPES}"
-    assert site.load() == Submission(new=1)
+    assert site.load() == Submission(new=2)
     if kind == "text":
         assert site.load() == Submission()
     else:
         assert "as_time" in site.fail("QueryFailed")
+
+
+@pytest.mark.filterwarnings("ignore:The default timestamp converter")
+@pytest.mark.parametrize("name", ["changed_at", "CHANGED_AT"])
+def test_the_watermark_is_quoted_as_the_driver_names_it(dated_site, monkeypatch, name):
+    site, statements = dated_site, []
+    site.execute(f"ALTER TABLE outcome RENAME changed_at TO {name}")
+    site.add(("r0", 1, "2020-01-01 12:00:00"), ("r1", 1, "2999-01-01 12:00:00"))
+    site.path = f"sqlite+pysqlite:///{site.path}?detect_types={sqlite3.PARSE_DECLTYPES}"
+    monkeypatch.setattr(SQLiteDialect, "requires_name_normalize", True)  # as in Snowflake
+    monkeypatch.setattr(
+        SQLiteDialect,
+        "do_execute_no_params",
+        lambda _, cursor, text, _context: (statements.append(text), cursor.execute(text)),
+    )
+    assert (site.load(), site.load()) == (Submission(new=2), Submission())
+    assert f'WHERE labels."{name}" >' in statements[-1]
 
 
 def test_rows_behind_the_watermark_are_imported_but_replace_no_newer_label(site):
@@ -259,7 +289,6 @@ def test_unusable_rows_are_reported_and_block_no_others(site):
         ("request_id, label", "MissingColumn"),
         ("*, 0 AS label", "DuplicateColumn"),
         ("request_id, label, '03/01/2026' AS changed_at", "InvalidWatermark"),
-        ("request_id, label, '' || rowid AS changed_at", "InvalidWatermark"),
         ("*, 1 AS row", "OneBasedRowIndex"),
         ("absent", "QueryFailed"),
     ],
@@ -399,6 +428,24 @@ def test_a_schedule_reads_new_files_and_continues_after_a_failure(site, monkeypa
     assert done.stdout.splitlines() == ["1 new label", "0 new labels", "1 new label"]
 
 
+def test_a_schedule_reports_an_unexpected_error_and_continues(site, monkeypatch):
+    def fail(*_args, **_options):
+        raise RuntimeError("a library has failed")
+
+    def wait(_seconds):
+        problems.append(site.problems)
+        monkeypatch.setattr(run, "read_query", readers.pop())
+
+    problems, readers = [], [run.read_query]
+    site.add(("r0", 1, 1))
+    monkeypatch.setattr(run, "read_query", fail)
+    monkeypatch.setattr(run, "sleep", wait)
+    command = ["label", str(site.path), "--query=outcome", "--every=1h", f"--home={site.folder}"]
+    with pytest.warns(SluiceWarning, match="a library has failed"):
+        CliRunner().invoke(app, command)
+    assert (problems, site.labels) == ([["ImportFailed"], []], {0: 1})
+
+
 @pytest.mark.parametrize("options", [[], ["--incremental"]])
 @pytest.mark.parametrize(("age", "code"), [(29, 0), (31, 2)])
 def test_the_exit_code_reports_labels_that_may_be_too_late(tmp_path, options, age, code):
@@ -471,17 +518,77 @@ def test_expired_labels_in_a_rewritten_file_are_not_late(tmp_path, monkeypatch, 
         assert read_arrivals(ledger, now).late == 1
 
 
-def test_rows_older_than_the_remembered_ones_add_labels_but_replace_none(site, monkeypatch):
+def test_an_old_row_replaces_a_label_only_if_the_row_has_changed(any_site, monkeypatch):
     monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
-    site.add(*((f"r{n}", 1, n) for n in range(8)))
+    rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(12)]))
+    any_site.load()
+    any_site.ledger.take_labels([truth("r2", "0", correction=True)])
+    for label in (0, 1, 0):
+        rewrite(any_site, ("r0", label, 0), *rows[1:])
+        assert any_site.load() == Submission(corrected=1)
+    assert (any_site.labels[0], any_site.labels[2], any_site.problems) == (0, 0, [])
+    assert any_site.load(full=True).corrected == 1
+
+
+def test_a_late_row_is_found_although_another_has_left_its_range(site):
+    site.add(*((f"r{n}", 1, n) for n in range(30)))
+    site.load()
+    site.execute("""UPDATE outcome SET label = 0, "Changed At" = 90 WHERE request_id = 'r4'""")
+    site.add(("r33", 0, 4))
+    assert (site.load(), site.load()) == (Submission(new=1, corrected=1), Submission())
+
+
+@pytest.mark.parametrize("prefix", ["", "sqlite:///"])
+def test_a_moved_source_does_not_undo_a_manual_correction(site, monkeypatch, prefix):
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 2)
+    site.add(*((f"r{n}", 1, n) for n in range(5)))
+    file, site.path = site.path, f"{prefix}{site.path}"
     site.load()
     site.ledger.take_labels([truth("r1", "0", correction=True)])
-    site.add(("r8", 0, 2))
-    with pytest.warns(SluiceWarning) as caught:
-        assert site.load() == Submission(new=1, duplicate=4)
-    assert "kept 1 label" in str(caught[-1].message)
-    assert (site.labels[1], site.problems) == (0, [])
-    assert site.load(full=True).corrected == 1
+    (site.folder / "moved").mkdir()
+    site.path = file.rename(site.folder / "moved" / file.name)
+    site.add(("r5", 1, 5))
+    site.path = f"{prefix}{site.path}"
+    assert (site.load(), site.labels[1]) == (Submission(new=1), 0)
+
+
+@pytest.mark.filterwarnings("ignore:The default timestamp converter")
+def test_a_large_history_is_read_once_a_day(dated_site, monkeypatch):
+    site, now = dated_site, time.time()
+    today = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(now))
+    site.add(("r0", 1, "2021-05-01 08:00:00"), ("r1", 1, "2021-05-03 08:00:00"), ("r2", 1, today))
+    address = site.path
+    site.path = f"sqlite+pysqlite:///{address}?detect_types={sqlite3.PARSE_DECLTYPES}"
+    site.load()
+    with closing(sqlite3.connect(address)) as connection, connection:
+        late = [("r3", "2021-05-02 08:00:00"), ("r4", "2021-06-01 08:00:00")]
+        connection.executemany("INSERT INTO outcome VALUES (?, 0, ?)", late)
+    with pytest.warns(SluiceWarning, match="1 row that arrived behind"):
+        assert (site.load(), sorted(site.labels)) == (Submission(new=1), [0, 1, 2, 4])
+    monkeypatch.setattr(time, "time", lambda: now + 86_400)
+    with pytest.warns(SluiceWarning, match="1 row that arrived behind"):
+        assert (site.load(), len(site.labels)) == (Submission(new=1), 5)
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_remembered_rows_outlast_the_expiry_of_documents(site, monkeypatch, is_lost):
+    def expire(before):
+        with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
+            ledger.execute(f"DELETE FROM document WHERE name LIKE '%-rows-%' AND {before}")
+
+    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 2)
+    site.add(*((f"r{n}", 1, n) for n in range(9)))
+    site.load()
+    site.ledger.take_labels([truth("r1", "0", correction=True)])
+    with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
+        ledger.execute("UPDATE document SET written = 0")
+    expire(is_lost)
+    now = time.time()
+    monkeypatch.setattr(time, "time", lambda: now + 300 * 86_400)
+    site.load()
+    expire("written = 0")
+    site.execute("UPDATE outcome SET label = 0 WHERE request_id = 'r0'")
+    assert (site.load(), site.labels[1]) == (Submission(corrected=1), 0)
 
 
 def test_an_added_file_corrects_a_label_however_old_its_watermark_is(site, monkeypatch):
@@ -509,8 +616,7 @@ def test_an_interruption_does_not_change_which_rows_replace_labels(site, monkeyp
     with monkeypatch.context() as patch:
         patch.setattr(SqliteLedger, "take_labels", fail)
         site.fail("DatabaseFailed", full=full)
-    with nullcontext() if full else pytest.warns(SluiceWarning, match="kept 1 label"):
-        site.load()
+    site.load()
     assert (site.labels[1], site.labels[7], site.labels[8]) == (full, full, 1)
 
 
@@ -539,8 +645,7 @@ def test_progress_without_remembered_rows_is_continued(site, monkeypatch):
         assert (site.load().new, site.labels[0]) == (1, 0)
 
 
-def test_a_late_commit_is_found_after_a_busy_run_and_a_quiet_one(site, monkeypatch):
-    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 5)
+def test_a_late_commit_is_found_after_a_busy_run_and_a_quiet_one(site):
     site.add(*((f"r{n}", 1, 10 * n) for n in range(20)))
     site.load()
     site.add(("r20", 1, 200))
@@ -555,21 +660,16 @@ def test_a_late_commit_is_found_after_a_busy_run_and_a_quiet_one(site, monkeypat
     [
         ("2026-10-25 02:40:00+02:00", "2026-10-25 02:10:00+01:00"),
         ("2026-10-25T08:00:00", "2026-10-25 09:00:00"),
+        ("9", "10"),
     ],
 )
-def test_times_as_text_in_several_formats_are_refused_with_a_remedy(site, marks, is_one_run):
+def test_watermarks_as_text_are_compared_by_their_value(site, marks, is_one_run):
     site.add(("r0", 1, marks[0]))
     if not is_one_run:
         site.load()
     site.add(("r0", 0, marks[1]))
-    message = site.fail("InvalidWatermark")
-    column = "strftime('%Y-%m-%d %H:%M:%f', Changed At) AS Changed At"
-    assert all(one in message for one in (*marks, column))
-    query = (
-        """SELECT request_id, label, strftime('%Y-%m-%d %H:%M:%f', "Changed At") w FROM outcome"""
-    )
-    site.load(query=query, watermark="w")
-    assert site.labels == {0: 0}
+    site.load()
+    assert (site.load(), site.labels) == (Submission(), {0: 0})
 
 
 def test_another_query_on_the_same_database_does_not_clear_a_failure(site):
@@ -703,29 +803,63 @@ def test_a_new_old_row_waits_for_its_prediction(any_site, monkeypatch, mark, is_
     rewrite(any_site, *rows, ("r50", 0, mark))
     if is_interrupted:
         load_interrupted(any_site, monkeypatch, is_stored=False)
-    with warnings.catch_warnings():
+    with warnings.catch_warnings(record=True) as caught:
         warnings.filterwarnings("ignore", "imported 1 row")
+        warnings.filterwarnings("always", "none of these labels matches a prediction yet")
         result = any_site.load()
+    assert len(caught) == 1
     any_site.ledger.append_predictions([answered("r50", confidence=0.5)])
     assert (result.new, result.unmatched, any_site.labels.get(50)) == (1, 1, 0)
 
 
-def test_skipped_old_rows_that_may_be_new_cause_a_warning(any_site, monkeypatch):
+def test_a_new_old_row_is_imported_although_another_is_deleted(any_site, monkeypatch):
     monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
-    monkeypatch.setattr(query_reader, "OVERLAP_ROWS", 100)
     rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
     any_site.load()
-    rewrite(any_site, *rows[1:], ("r50", 0, 2))
-    with pytest.warns(SluiceWarning, match="skipped 1 old row .*full"):
-        any_site.load()
-    assert any_site.load(full=True).new == 1
+    rewrite(any_site, *rows[1:], ("r50", 0, 2), ("r30", 0, 7))
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "imported 1 row")
+        assert any_site.load() == Submission(new=2, unmatched=1)
+
+
+def forget_rows_below(site, floor):
+    """Store the remembered rows as releases did that kept only the latest ones."""
+    with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
+        ((body,),) = ledger.execute("SELECT body FROM document WHERE name LIKE '%-recent'")
+        rows = pq.read_table(pa.BufferReader(b64decode(json.loads(body)["parquet"])))
+        pq.write_table(rows.filter(pc.field("rank") >= floor), file := pa.BufferOutputStream())
+        body = json.dumps({"parquet": b64encode(file.getvalue()).decode(), "floor": floor})
+        ledger.execute("UPDATE document SET body = ? WHERE name LIKE '%-recent'", [body])
+
+
+def test_rows_that_were_not_remembered_add_labels_but_replace_none(any_site):
+    rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
+    any_site.load()
+    forget_rows_below(any_site, 5)
+    any_site.ledger.take_labels([truth("r1", "0", correction=True)])
+    rewrite(any_site, *rows, ("r8", 0, 2))
+    with pytest.warns(SluiceWarning) as caught:
+        assert any_site.load() == Submission(new=1, duplicate=4)
+    assert "kept 1 label" in str(caught[-1].message)
+    rewrite(any_site, ("r0", 0, 0), *rows[1:])
+    assert (any_site.load(), any_site.labels[1]) == (Submission(corrected=1), 0)
+
+
+def test_the_first_run_after_an_upgrade_remembers_all_unchanged_rows(any_site):
+    rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
+    any_site.load()
+    forget_rows_below(any_site, 5)
+    any_site.ledger.take_labels([truth("r1", "0", correction=True)])
+    assert any_site.load() == Submission()
+    rewrite(any_site, ("r0", 0, 0), *rows[1:])
+    assert (any_site.load(), any_site.labels[1]) == (Submission(corrected=1), 0)
 
 
 def test_a_resumed_import_warns_about_rows_skipped_before_its_interruption(site, monkeypatch):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 1)
     site.use_folder()
     rewrite(site, *(rows := [(f"r{n}", 1, n) for n in range(30)]))
     site.load()
+    forget_rows_below(site, 29)
     rewrite(site, *rows[20:], *((f"early{n}", 1, n) for n in range(20)))
     load_interrupted(site, monkeypatch, is_stored=False, calls=3)
     with pytest.warns(SluiceWarning, match="skipped 20 old rows"):

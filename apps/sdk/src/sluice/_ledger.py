@@ -137,8 +137,8 @@ class Outcomes(ClientBase):
             incremental: Whether to stream a table of any size, and skip what earlier calls have
                 imported. An invalid row then rejects only itself. The next four imply this.
             query: A SELECT statement or a table name, if `path` is a database.
-            watermark: A column that increases whenever a label is added or changed. Only newer
-                rows are read from a database, and they replace earlier labels.
+            watermark: A column that increases whenever a label is added or changed. New and
+                changed rows then replace earlier labels.
             source: Further keys of a project's `source`, such as `{"catalog": "lake"}`.
             full: Whether to read and submit all rows again.
             deployment: The deployment that the labels judge, or `*` for all. It is required if

@@ -26,30 +26,38 @@ from sluice.services.labels.incremental.staging import Changes, StagedRows
 
 
 def read_files(
-    source: Source, columns: ColumnMatcher, before: list[Part], staged: StagedRows
+    source: Source,
+    columns: ColumnMatcher,
+    before: list[Part],
+    staged: StagedRows,
+    *,
+    all_rows: bool,
 ) -> Changes:
     """Stage the new files, and the known ones that may have newer or tied versions of a label.
+
+    With `all_rows`, it stages every file.
 
     Raises:
         SourceError: The table is unavailable or corrupt.
         LedgerError: A file has other columns.
     """
     known = {one.key: one for one in before if one.sent == POSITIONS}
-    watermark, older = find_top_rank(before), 0
+    watermark, older, oldest = find_top_rank(before), 0, -NO_RANK
     has_label_column = cache(
         lambda: any(columns.find(_find_header(one, source), "label") for one in files)
     )
 
     def read() -> Iterator[pa.Table]:
-        nonlocal older
-        oldest = -NO_RANK
+        nonlocal older, oldest
         for at in (at for at, key in enumerate(keys) if key not in known):
             for table in filter(len, _read_file(files[at], source, columns, at, has_label_column)):
                 oldest = min(oldest, pc.min(table["rank"]).as_py())
                 older += pc.sum(pc.less(table["rank"], watermark)).as_py()
                 yield table
         for at, key in enumerate(keys):
-            if key in known and "watermark" in columns.names and known[key].rank >= oldest:
+            if key in known and (
+                all_rows or ("watermark" in columns.names and known[key].rank >= oldest)
+            ):
                 yield from _read_file(files[at], source, columns, at, has_label_column)
 
     with keep_snapshots(), allow_empty_files():
@@ -71,7 +79,7 @@ def read_files(
         parts=parts,
         behind=max(older - sum(one.rows for one in replaced), 0),
         may_repeat=bool({one.key for one in before}.difference(keys)),
-        replacements=[(added, replaced)],
+        oldest=NO_RANK if replaced else oldest,
     )
 
 

@@ -1,7 +1,6 @@
 """What an import has submitted. The ledger stores it, so it is restored with the labels."""
 
 from collections.abc import Iterable
-from enum import IntEnum
 from typing import Final, Generic
 
 from pydantic import BaseModel
@@ -13,14 +12,6 @@ POSITIONS: Final = 1 << 32
 """A hash of its request ID gives each row a position below this. Rows are sent in that order."""
 NO_RANK: Final = -1e300
 """The rank of a row without a watermark, which is older than all others."""
-
-
-class OldRows(IntEnum):
-    """Whether some rows of a part are new although they are too old to be recognized."""
-
-    REPEATED = 0
-    MAYBE_NEW = 1
-    SOME_NEW = 2
 
 
 class Part(BaseModel):
@@ -37,8 +28,6 @@ class Part(BaseModel):
     """The sum of the rows' hashes."""
     sent: int = POSITIONS
     """The ledger has acknowledged all rows before this position."""
-    old_rows: OldRows = OldRows.REPEATED
-    """It applies only until the part has been sent."""
 
 
 def find_top_rank(parts: Iterable[Part]) -> float:
@@ -60,6 +49,8 @@ class Progress(BaseModel):
     """Whether an unfinished run has rejected rows."""
     skipped: int = 0
     """The rows that an unfinished run has skipped although they may be new."""
+    read_all_at: float = 0
+    """When a run last read every range of a query, in seconds since the epoch."""
 
     def list_starts(self) -> list[int]:
         """Return for each part the position before which unlisted rows may have been rejected."""
@@ -71,17 +62,20 @@ class Progress(BaseModel):
         parts = [one.model_copy(update={"sent": max(one.sent, position)}) for one in self.parts]
         if position < POSITIONS:
             return self.model_copy(update={"parts": parts})
-        for part in parts:
-            part.old_rows = OldRows.REPEATED
-        return Progress(columns=self.columns, watermark_kind=self.watermark_kind, parts=parts)
+        kept = self.model_dump(include={"columns", "watermark_kind", "read_all_at"})
+        return Progress(**kept, parts=parts)
+
+
+def build_key(name: str) -> DocumentKey:
+    """Return the key of a document of an import."""
+    return DocumentKey(kind=DocumentKind.LABEL_IMPORT, deployment=NO_DEPLOYMENT, name=name)
 
 
 class ImportDocument(Generic[Model]):
     """Loads and saves a document of one import."""
 
     def __init__(self, ledger: MonitoringStore, name: str, model: type[Model]) -> None:
-        self._ledger = ledger
-        self._key = DocumentKey(kind=DocumentKind.LABEL_IMPORT, deployment=NO_DEPLOYMENT, name=name)
+        self._ledger, self._key = ledger, build_key(name)
         found = ledger.get_document(self._key)
         self._version = found.version if found else 0
         self.is_new = found is None

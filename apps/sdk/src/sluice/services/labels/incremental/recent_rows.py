@@ -1,60 +1,102 @@
-"""Remembers the latest rows of an import, to recognize them in a file or range that has changed.
+"""Remembers the rows of an import, to recognize them in a file or range that has changed.
 
 The ledger cannot do that: it forgets expired labels, and a person may have corrected others.
+
+The rows form a log, whose full pages never change. An entry has the hash of what a row labels, the
+hash of the whole row, and its rank. An entry without a rank cancels the earlier ones of its row.
 """
 
 from base64 import b64decode, b64encode
-from collections.abc import Set as AbstractSet
-from math import inf, nextafter
+from collections.abc import Iterable, Iterator
+from itertools import dropwhile
 from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pydantic import BaseModel
+from sluice_components.environment import digest_json
+from sluice_ledger.monitoring import DOCUMENT_DAYS, MonitoringStore
 
-from sluice.services.labels.incremental.progress import NO_RANK
-from sluice.services.labels.incremental.staging import StagedRows
+from sluice.services.labels.incremental.progress import NO_RANK, ImportDocument, build_key
+from sluice.services.labels.incremental.staging import LOG_SCHEMA
 
 RECENT_ROWS: Final = 100_000
-"""At up to 32 bytes each, they fit in one document of the ledger."""
-_SCHEMA: Final = pa.schema([("key", pa.uint64()), ("hash", pa.uint64()), ("rank", pa.float64())])
+"""The entries of a page. At up to 32 bytes each, they fit in one document of the ledger."""
+_RENEW_SECONDS: Final = DOCUMENT_DAYS * 86_400 / 4
+"""The ledger deletes a document that has not been written for `DOCUMENT_DAYS`."""
 
 
 class RecentRows(BaseModel):
-    """The hashes of the submitted rows with the highest watermarks."""
+    """The last page of the log, and the list of the full ones."""
 
     parquet: str = ""
-    """In Base64, the hash of what each row labels, the hash of the whole row, and its rank."""
+    """The entries, in Base64."""
+    pages: list[tuple[str, float]] = []
+    """The document and the highest rank of each full page, oldest first."""
     floor: float = NO_RANK
     """A row with a lower rank may have been submitted although it is not listed."""
+    renewed: float = 0
+    """When all pages were last written, in seconds since the epoch."""
 
     def to_table(self) -> pa.Table:
-        """Return the listed rows."""
+        """Return the entries of this page."""
         if not self.parquet:
-            return _SCHEMA.empty_table()
+            return LOG_SCHEMA.empty_table()
         return pq.read_table(pa.BufferReader(b64decode(self.parquet)))
 
-    def drop_changed(self, staged: StagedRows, floor: float) -> "RecentRows":
-        """Return the rows that still describe the ledger if a run stops halfway."""
-        rows = staged.find_unchanged(floor)
-        if len(rows) == len(self.to_table()):
-            return self
-        return RecentRows(parquet=_encode(rows), floor=self.floor)
 
-    def add_staged(self, staged: StagedRows, floor: float, top_rank: float) -> "RecentRows":
-        """Return the newest rows after a run, whose source has no rank above `top_rank`."""
-        newest = staged.find_newest(RECENT_ROWS + 1, floor, top_rank)
-        omitted = (nextafter(one, inf) for one in newest["rank"][RECENT_ROWS:].to_pylist())
-        return RecentRows(
-            parquet=_encode(newest[:RECENT_ROWS]), floor=min(max([self.floor, *omitted]), top_rank)
-        )
+class RowLog:
+    """The log of one import. Every method raises `LedgerError` if the ledger is unavailable."""
 
-    def keep(self, keys: AbstractSet[int]) -> "RecentRows":
-        """Return only the rows with these keys."""
-        rows = self.to_table()
-        rows = rows.filter(pc.is_in(rows["key"], pa.array(keys, pa.uint64())))
-        return RecentRows(parquet=_encode(rows), floor=self.floor)
+    def __init__(self, ledger: MonitoringStore, name: str) -> None:
+        self._ledger = ledger
+        self._store = ImportDocument(ledger, f"{name}-recent", RecentRows)
+        self.is_new = self._store.is_new
+        self.last = self._saved = self._store.loaded
+        """A new value takes effect with the next `append`."""
+
+    def renew(self, now: float) -> None:
+        """Keep the pages from expiring, and raise the floor above any that already have."""
+        if abs(now - self.last.renewed) < _RENEW_SECONDS:
+            return
+        pages, floor = [], self.last.floor
+        for name, rank in self.last.pages:
+            if found := self._ledger.get_document(build_key(name)):
+                self._ledger.put_document(build_key(name), found.body)
+                pages.append((name, rank))
+            else:
+                floor = max(floor, rank)
+        self.last = RecentRows(parquet=self.last.parquet, pages=pages, floor=floor, renewed=now)
+
+    def read(self, oldest: float) -> Iterator[pa.Table]:
+        """Yield the pages, from the first that has a rank of at least `oldest`."""
+        for name, _ in dropwhile(lambda page: page[1] < oldest, self.last.pages):
+            yield ImportDocument(self._ledger, name, RecentRows).loaded.to_table()
+        yield self.last.to_table()
+
+    def append(self, entries: Iterable[pa.RecordBatch] = (), **changes: float) -> None:
+        """Store entries and changed fields of the last page, either all of them or none."""
+        last, rows = self.last.model_copy(update=changes), None
+        pages = list(last.pages)
+        for batch in entries:
+            rows = last.to_table() if rows is None else rows
+            rows = pa.Table.from_batches([*rows.to_batches(), batch.cast(LOG_SCHEMA)])
+            while len(rows) > RECENT_ROWS:
+                pages.append(self._save_page(rows[:RECENT_ROWS]))
+                rows = rows[RECENT_ROWS:]
+        if rows is not None:
+            last = last.model_copy(update={"parquet": _encode(rows), "pages": pages})
+        if last != self._saved:
+            self._store.save(last)
+        self.last = self._saved = last
+
+    def _save_page(self, rows: pa.Table) -> tuple[str, float]:
+        """Name a page by its content, so that a concurrent run cannot overwrite it."""
+        body = RecentRows(parquet=_encode(rows)).model_dump_json(exclude_defaults=True)
+        name = f"label-rows-{digest_json(body)[-32:]}"
+        self._ledger.put_document(build_key(name), body)
+        return name, pc.max(rows["rank"].fill_null(NO_RANK)).as_py()
 
 
 def _encode(rows: pa.Table) -> str:

@@ -1,9 +1,11 @@
 """Runs an import once or at an interval, and reports the result."""
 
+import json
 import time
+from array import array
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from time import sleep
 from typing import Final, NoReturn
@@ -34,24 +36,26 @@ from sluice.services.labels.file_submission import (
 )
 from sluice.services.labels.incremental.columns import ColumnMatcher
 from sluice.services.labels.incremental.file_reader import read_files
-from sluice.services.labels.incremental.old_rows import mark_old_rows
 from sluice.services.labels.incremental.progress import (
     NO_RANK,
     POSITIONS,
     ImportDocument,
     Progress,
+    build_key,
     find_top_rank,
 )
 from sluice.services.labels.incremental.query_reader import read_query
-from sluice.services.labels.incremental.recent_rows import RecentRows
+from sluice.services.labels.incremental.recent_rows import RecentRows, RowLog
 from sluice.services.labels.incremental.sender import ImportReport, SendOptions, send_labels
 from sluice.services.labels.incremental.staging import stage_rows
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.error_messages import format_error
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
 
 _REJECTED: Final = "rejected-"
 """The prefix of the record of rejected labels, which a successful run does not clear."""
+_READ_ALL_SECONDS: Final = 23 * 3600
+"""Less than a day, so that every run of a daily schedule reads all rows."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +70,8 @@ class LabelImport:
     """Whether to ignore the progress of earlier runs."""
     deployment: str = ""
     """The deployment of the rows that name none."""
+    is_scheduled: bool = False
+    """Whether to record a failure although the import has never worked, because nobody sees it."""
 
 
 def parse_label_source(keys: Mapping[str, str], encoding: str | None) -> Source:
@@ -92,7 +98,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     options = [request.source.title, request.watermark, request.correct, request.deployment]
     name = digest_json(address)[-16:] + digest_json(options)[-16:]
     store = ImportDocument(ledger, name, Progress)
-    recent_store = ImportDocument(ledger, f"{name}-recent", RecentRows)
+    log = _open_log(ledger, name, request)
 
     def record_rejections(report: ImportReport) -> None:
         if count := report.counts["rejected"] + report.counts["contradicting"]:
@@ -103,10 +109,10 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
             report_import(ledger, _REJECTED + name, problem, time.time())
 
     try:
-        report = _run(ledger, request, store, recent_store, record_rejections)
-    except KNOWN_ERRORS as error:
-        code = getattr(error, "code", type(error).__name__)  # its message may quote data
-        if not store.is_new and code != "ConcurrentImport":
+        report = _run(ledger, request, store, log, record_rejections)
+    except Exception as error:
+        code = getattr(error, "code", "") or type(error).__name__  # its message may quote data
+        if (request.is_scheduled or not store.is_new) and code != "ConcurrentImport":
             problem = f"The import of labels from {address} failed with {code}. See its log"
             with suppress(LedgerError):
                 report_import(ledger, name, problem, time.time())
@@ -119,11 +125,25 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     return report
 
 
+def _open_log(ledger: Ledger, name: str, request: LabelImport) -> RowLog:
+    """Return the import's log. A local source that has moved continues its earlier one."""
+    log, source = RowLog(ledger, name), request.source
+    if "://" not in source.path:
+        title = source.title.replace(source.path, Path(source.path).name, 1)
+        options = [title, request.watermark, request.correct, request.deployment]
+        key = build_key(f"{digest_json(options)[-32:]}-latest")
+        if log.is_new and (latest := ledger.get_document(key)):
+            log.last = RowLog(ledger, json.loads(latest.body)).last
+            log.append()
+        ledger.put_document(key, json.dumps(name))
+    return log
+
+
 def _run(
     ledger: Ledger,
     request: LabelImport,
     store: ImportDocument[Progress],
-    recent_store: ImportDocument[RecentRows],
+    log: RowLog,
     before_save: Callable[[ImportReport], None],
 ) -> ImportReport:
     source, before = request.source, Progress() if request.full else store.loaded
@@ -131,12 +151,16 @@ def _run(
     is_query = source.query and find_kind(Path(), source) is SourceKind.DATABASE
     read = read_query if is_query and not is_remote_file else read_files
     columns = ColumnMatcher(request.watermark, before)
+    if request.full or (log.is_new and before.parts):
+        log.last = RecentRows(
+            floor=find_top_rank(one for one in before.parts if one.sent == POSITIONS)
+        )
+    log.renew(now := time.time())
+    is_due = read is read_query and abs(now - before.read_all_at) >= _READ_ALL_SECONDS
+    all_rows = is_due or log.last.floor > NO_RANK
     with stage_rows() as staged:
-        changes = read(source, columns, before.parts, staged)
-        recent = recent_store.loaded
-        if request.full or recent_store.is_new:
-            finished = (one for one in before.parts if one.sent == POSITIONS)
-            recent_store.save(recent := RecentRows(floor=find_top_rank(finished)))
+        changes = read(source, columns, before.parts, staged, all_rows=all_rows)
+        log.append()
         if not any(one.rows for one in changes.parts):  # the same rows may be loaded again
             store.save(before)
             return ImportReport()
@@ -146,8 +170,6 @@ def _run(
                 hint="number the rows from 0 (nothing was submitted)",
                 code="OneBasedRowIndex",
             )
-        staged.add_recent(recent.to_table())
-        mark_old_rows(staged, changes, before.parts, recent.floor)
         progress = Progress(
             columns=columns.names,
             watermark_kind=columns.watermark_kind,
@@ -155,26 +177,24 @@ def _run(
             may_repeat=changes.may_repeat or before.may_repeat,
             has_rejected=before.has_rejected,
             skipped=before.skipped,
+            read_all_at=now if all_rows else before.read_all_at,
         )
-        staged.add_starts(progress.list_starts())
-        top_rank = find_top_rank(changes.parts)
-        floor = min(recent.floor, top_rank) if progress.may_repeat else NO_RANK
-        updated = recent.add_staged(staged, floor, top_rank)
-        accepted = set(updated.to_table()["key"].to_pylist())
-        if (unchanged := recent.drop_changed(staged, floor)) != recent:
-            recent_store.save(unchanged)
+        floor = min(log.last.floor, find_top_rank(changes.parts))
+        oldest = NO_RANK if floor > NO_RANK else changes.oldest
+        staged.add_log(log.read(oldest), progress.list_starts())
+        cautious, rejected = floor if progress.may_repeat else NO_RANK, array("Q")
+        log.append(staged.find_replaced(cautious, oldest))  # first, in case the run stops halfway
         correct = request.correct or bool(request.watermark)
         report = send_labels(
             ledger,
             staged,
             progress,
             store,
-            SendOptions(floor=floor, correct=correct, deployment=request.deployment),
+            SendOptions(floor=cautious, correct=correct, deployment=request.deployment),
             before_save=before_save,
-            forget=accepted.discard,
+            forget=rejected.append,
         )
-        if (updated := updated.keep(accepted)) != unchanged:
-            recent_store.save(updated)
+        log.append(staged.find_accepted(rejected, floor), floor=NO_RANK)
         store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
     return report
@@ -263,7 +283,7 @@ def import_repeatedly(
     while True:
         began = time.monotonic()
         try:
-            import_once(target, url, show, request)
-        except KNOWN_ERRORS as error:
+            import_once(target, url, show, replace(request, is_scheduled=True))
+        except Exception as error:  # noqa: BLE001 - drivers and lake readers raise their own
             warn(format_error(error))
         sleep(max(began + seconds - time.monotonic(), 0))

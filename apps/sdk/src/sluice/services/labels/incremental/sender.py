@@ -1,7 +1,7 @@
 """Submits the newest version of each staged label, and saves the progress."""
 
 import time
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import groupby, islice
@@ -16,12 +16,13 @@ from sluice_ledger.records import Label
 from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
-from sluice.services.labels.incremental.progress import POSITIONS, ImportDocument, OldRows, Progress
+from sluice.services.labels.incremental.progress import POSITIONS, ImportDocument, Progress
 from sluice.services.labels.incremental.staging import SUBMITTED, StagedRows
 from sluice.services.labels.outcome_files import parse_label
 from sluice.services.labels.table_file import TableRow
 
 _FATES: Final = ("new", "known", "corrected", "contradicting", "erased", "unsampled")
+_NO_PREDICTION: Final = "UnknownRequestId"
 _PARTS_PER_BATCH: Final = 500
 """The progress of a table with many files is large, so it is saved less often."""
 
@@ -32,7 +33,7 @@ class SendOptions:
 
     floor: float
     """A row with a lower rank cannot be recognized, so it replaces no label. It also needs a stored
-    prediction, unless its part has new rows of that age."""
+    prediction, because it may have expired."""
     correct: bool
     deployment: str
 
@@ -40,7 +41,6 @@ class SendOptions:
 class _Due(NamedTuple):
     position: int
     rank: float
-    part: int
     key: int
     label: Label
 
@@ -70,18 +70,15 @@ class ImportReport:
         self.first_id = self.first_id or labels[0].request_id
         self.retention_days = result.retention_days or self.retention_days
 
-    def add_old(self, labels: Sequence[Label], result: BatchResult, old_rows: OldRows) -> None:
+    def add_old(self, labels: Sequence[Label], result: BatchResult) -> None:
         """Add the outcome for labels that may since have expired or been corrected."""
         self.counts.update(kept=result.contradicting, unanswered=result.unanswered)
         self.counts.update(new=result.new, known=result.known, erased=result.erased)
-        invalid = [one for one in result.refused if one.code != "UnknownRequestId"]
-        refused = _count_refused(labels, result)
+        invalid = [one for one in result.refused if one.code != _NO_PREDICTION]
         self.reject(
-            refused if old_rows is OldRows.SOME_NEW else len(invalid),
-            *(f"{labels[one.index].request_id}: {one.reason}" for one in invalid),
+            len(invalid), *(f"{labels[one.index].request_id}: {one.reason}" for one in invalid)
         )
-        if old_rows is OldRows.MAYBE_NEW:
-            self.counts["skipped"] += refused - len(invalid)
+        self.counts["skipped"] += _count_refused(labels, result) - len(invalid)
         self.first_id = self.first_id or labels[0].request_id
         self.retention_days = result.retention_days or self.retention_days
 
@@ -124,40 +121,30 @@ def send_labels(
                 saved.has_rejected |= report.counts["rejected"] > 0
                 saved.skipped = report.counts["skipped"]
                 store.save(saved)
-            for old_rows, group in _group_by_age(batch, progress, options.floor).items():
-                _submit(ledger, group, old_rows, report, forget)
+            _submit(ledger, batch, options.floor, report, forget)
             batches += 1
     before_save(report)
     return report
 
 
-def _group_by_age(
-    batch: list[_Due], progress: Progress, floor: float
-) -> Mapping[OldRows | None, list[_Due]]:
-    """Group the labels by what is known about their old rows. Newer labels have the key None."""
-    groups = defaultdict[OldRows | None, list[_Due]](list)
-    for one in batch:
-        groups[progress.parts[one.part].old_rows if one.rank < floor else None].append(one)
-    return groups
-
-
 def _submit(
     ledger: Ledger,
-    due: list[_Due],
-    old_rows: OldRows | None,
+    batch: list[_Due],
+    floor: float,
     report: ImportReport,
     forget: Callable[[int], None],
 ) -> None:
-    if old_rows is None:
+    if due := [one for one in batch if one.rank >= floor]:
         labels = [one.label for one in due]
         report.add(labels, result := ledger.take_labels(labels))
-    else:
-        labels = [replace(one.label, correction=False) for one in due]
-        result = ledger.take_labels(labels, answered_only=old_rows is not OldRows.SOME_NEW)
-        report.add_old(labels, result, old_rows)
-    is_listed = len(result.refused) == _count_refused(labels, result)
-    for at in [one.index for one in result.refused] if is_listed else range(len(due)):
-        forget(due[at].key)
+        is_listed = len(result.refused) == _count_refused(labels, result)
+        for at in [one.index for one in result.refused] if is_listed else range(len(due)):
+            forget(due[at].key)
+    if old := [one for one in batch if one.rank < floor]:
+        labels = [replace(one.label, correction=False) for one in old]
+        report.add_old(labels, result := ledger.take_labels(labels, answered_only=True))
+        for refusal in (one for one in result.refused if one.code != _NO_PREDICTION):
+            forget(old[refusal.index].key)
 
 
 def _count_refused(labels: Sequence[Label], result: BatchResult) -> int:
@@ -203,7 +190,7 @@ def _select_due(
                 deployment=deployment,
             )
         if found:
-            yield _Due(position, rank, part, key, found)
+            yield _Due(position, rank, key, found)
         else:
             forget(key)
 

@@ -4,8 +4,9 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+import numpy as np
 import pyarrow as pa
 from sluice_features.errors import FeatureError
 from sluice_features.sql.duckdb_session import DuckDbSession
@@ -15,6 +16,7 @@ from sluice.services.labels.incremental.columns import SCHEMA
 from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
 
 SUBMITTED: Final = -1
+LOG_SCHEMA: Final = pa.schema([("key", pa.uint64()), ("hash", pa.uint64()), ("rank", pa.float64())])
 _MEMORY_BYTES: Final = 256 << 20
 _KEY: Final = 'HASH(request_id, "row", deployment)'
 _REMAINDER: Final = (
@@ -25,7 +27,13 @@ _REMAINDER: Final = (
 _HASH: Final = f'XOR(HASH(request_id, "row", label, subject, deployment, rank), HASH({_REMAINDER}))'
 """The hash of 0 is 0, so only a long integer affects a checksum with its remainder."""
 _POSITION: Final = f"HASH(request_id) % {POSITIONS}"
-_IS_RECENT: Final = f"{_HASH} IN (SELECT hash FROM recent)"
+_REMEMBERED: Final = (
+    "(SELECT key, hash, rank FROM log LEFT JOIN"
+    " (SELECT hash, MAX(entry) AS cancelled FROM log WHERE rank IS NULL GROUP BY 1) USING (hash)"
+    " WHERE entry > COALESCE(cancelled, -1))"
+)
+_IS_KNOWN: Final = f"{_HASH} IN (SELECT hash FROM {_REMEMBERED})"
+_UNFINISHED: Final = f"staged JOIN starts ON number = part WHERE {_POSITION} >= start"
 _SURE_ROWS: Final = 100
 """This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
 
@@ -40,52 +48,26 @@ class Changes:
     """The rows that have appeared with a watermark from before the last run's."""
     may_repeat: bool = True
     """Whether the parts to send replace earlier ones."""
-    replacements: Sequence[tuple[Sequence[int], Sequence[Part]]] = ()
-    """The indexes of each group of parts, and the earlier parts that it replaces."""
-
-
-class Tally(NamedTuple):
-    """The rows of a part that an earlier run may have read."""
-
-    rows: int = 0
-    """All rows of the part."""
-    checksum: int = 0
-    """The checksum of the rows up to the last run's highest watermark."""
-    old_rows: int = 0
-    """Of those, the rows that are remembered or too old to be recognized."""
-    old_checksum: int = 0
-    rank: float = NO_RANK
-    """The highest rank below the floor."""
+    oldest: float = NO_RANK
+    """No row with a lower rank has been added, changed or removed."""
 
 
 class StagedRows:
     """The rows that a run has read."""
 
     def __init__(self, session: DuckDbSession) -> None:
-        self._session, self._part = session, "part"
+        self._session, self._logged = session, 0
 
     def fill(self, tables: Iterable[pa.Table]) -> None:
         """Store all rows, which have the columns of `SCHEMA`."""
         batches = (batch for table in tables for batch in table.to_batches())
         self._session.add_batches("staged", pa.RecordBatchReader.from_batches(SCHEMA, batches))
 
-    def split_newest(self, part: int, rows: int) -> None:
-        """Move this many of the last part's newest rows, and any that tie, to another part."""
-        own = f"FROM staged WHERE part = {part}"
-        newest = f"SELECT rank {own} ORDER BY rank DESC LIMIT {rows}"
-        ((cut,),) = self._select(
-            f"SELECT COALESCE(MAX(rank), {_quote(NO_RANK)}) {own}"
-            f" AND rank < (SELECT MIN(rank) FROM ({newest}))"
-        )
-        if cut > NO_RANK:
-            self._part = f"part + CAST(part = {part} AND rank > {_quote(cut)} AS INT)"
-
     def summarize(self, before: Iterable[Part]) -> Mapping[int, Part]:
         """Return the parts that have rows. One that equals an earlier part keeps its position."""
         sent = {one.checksum: one.sent for one in before}
         found = self._select(
-            f"SELECT {self._part}, COUNT(*), MAX(rank), SUM({_HASH}) FROM staged"
-            " GROUP BY 1 ORDER BY 1"
+            f"SELECT part, COUNT(*), MAX(rank), SUM({_HASH}) FROM staged GROUP BY 1 ORDER BY 1"
         )
         return {
             number: Part(rows=rows, rank=rank, checksum=int(total), sent=sent.get(int(total), 0))
@@ -107,73 +89,60 @@ class StagedRows:
         )
         return not first and (second or 0) >= _SURE_ROWS
 
-    def add_recent(self, rows: pa.Table) -> None:
-        """Store the rows of `RecentRows`, which the methods below require."""
-        self._session.add_table("recent", rows)
+    def add_log(self, pages: Iterable[pa.Table], starts: Sequence[int]) -> None:
+        """Store the pages of a `RowLog` and `Progress.list_starts`, for the methods below."""
 
-    def add_starts(self, starts: Sequence[int]) -> None:
-        """Store the position from which `find_unchanged` and `find_newest` take each part."""
-        table = pa.table({"number": range(len(starts)), "start": starts})
-        self._session.add_table("starts", table)
+        def number() -> Iterator[pa.RecordBatch]:
+            for page in pages:
+                first, self._logged = self._logged, self._logged + len(page)
+                entries = pa.array(np.arange(first, self._logged))
+                yield from page.append_column("entry", entries).to_batches()
 
-    def tally(self, floor: float, last_rank: float) -> Mapping[int, Tally]:
-        """Return a tally for each part that has rows up to the last run's highest rank."""
-        is_behind = f"rank <= {_quote(last_rank)}"
-        found = self._select(
-            f"SELECT {self._part}, COUNT(*), SUM(IF({is_behind}, hash, 0)),"
-            " COUNT(*) FILTER (is_old), SUM(IF(is_old, hash, 0)),"
-            f" MAX(IF(rank < {_quote(floor)}, rank, {_quote(NO_RANK)}))"
-            f" FROM (SELECT part, rank, {_HASH} AS hash,"
-            f" {is_behind} AND (rank < {_quote(floor)} OR {_IS_RECENT}) AS is_old FROM staged)"
-            f" GROUP BY 1 HAVING BOOL_OR({is_behind})"
-        )
-        return {
-            number: Tally(rows, int(total), old_rows, int(old_total), rank)
-            for number, rows, total, old_rows, old_total, rank in found
-        }
+        schema = LOG_SCHEMA.append(pa.field("entry", pa.int64()))
+        self._session.add_batches("log", pa.RecordBatchReader.from_batches(schema, number()))
+        self._session.add_table("starts", pa.table({"number": range(len(starts)), "start": starts}))
 
-    def find_unchanged(self, floor: float) -> pa.Table:
-        """Return the recent rows of the labels that this run cannot replace."""
-        return self._session.read(
-            f"{self._query_unchanged(floor)} ORDER BY rank DESC, hash"
-        ).read_all()
+    def find_replaced(self, floor: float, oldest: float) -> Iterable[pa.RecordBatch]:
+        """Return entries that cancel the rows which other versions have replaced in the source.
 
-    def find_newest(self, count: int, floor: float, top_rank: float) -> pa.Table:
-        """Return the newest of the rows that the ledger has if it accepts all staged ones.
-
-        A deleted row may be loaded again. Its rank is limited to `top_rank`, so that a watermark in
-        the future does not occupy the list forever.
+        A row that has only been deleted stays in the log, because it may be loaded again.
         """
-        listed = f"SELECT {_HASH} FROM staged WHERE {_IS_RECENT}"
+        if not self._logged:
+            return ()
+        changed = f"SELECT {_KEY} FROM {_UNFINISHED} AND rank >= {_quote(floor)}"
         return self._session.read(
-            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged"
-            f" JOIN starts ON number = {self._part} WHERE {_POSITION} >= start OR {_IS_RECENT}"
-            f" UNION ALL SELECT key, hash, LEAST(rank, {_quote(top_rank)})"
-            f" FROM ({self._query_unchanged(floor)}) WHERE hash NOT IN ({listed})"
-            f" ORDER BY rank DESC, hash LIMIT {count}"
-        ).read_all()
-
-    def _query_unchanged(self, floor: float) -> str:
-        changed = (
-            f"SELECT {_KEY} FROM staged JOIN starts ON number = {self._part}"
-            f" WHERE {_POSITION} >= start AND rank >= {_quote(floor)}"
-            f" AND {_KEY} IN (SELECT key FROM recent) AND NOT {_IS_RECENT}"
+            f"SELECT key, hash, CAST(NULL AS DOUBLE) AS rank FROM {_REMEMBERED}"
+            f" WHERE rank >= {_quote(oldest)} AND hash NOT IN (SELECT {_HASH} FROM staged)"
+            f" AND key IN ({changed} AND NOT {_IS_KNOWN})"
         )
-        return f"SELECT * FROM recent WHERE key NOT IN ({changed})"
+
+    def find_accepted(self, rejected: Sequence[int], floor: float) -> Iterable[pa.RecordBatch]:
+        """Return entries for the submitted rows, and for all others up to the log's floor."""
+        keys = pa.array(np.asarray(rejected, np.uint64))
+        self._session.add_table("rejected", pa.table({"key": keys}))
+        is_old = f"rank <= {_quote(floor)}" if floor > NO_RANK else "FALSE"
+        return self._session.read(
+            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged JOIN starts ON number = part"
+            f" WHERE ({_POSITION} >= start OR {is_old}) AND NOT {_IS_KNOWN}"
+            f" AND {_KEY} NOT IN (SELECT key FROM rejected) ORDER BY rank"
+        )
 
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
-        """Yield the rows from a position.
+        """Yield the rows from a position, at least of the labels that have a new version.
 
         Each has its position, ID, row, deployment, rank, remainder, part, label, subject and key.
-        The part of a recent row is `SUBMITTED`.
+        The part of a row in the log is `SUBMITTED`.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
         """
-        part = f"IF({_IS_RECENT}, {SUBMITTED}, {self._part})"
+        part, due = "part", ""
+        if self._logged:
+            part = f"IF({_IS_KNOWN}, {SUBMITTED}, part)"
+            due = f" AND place IN (SELECT {_POSITION} FROM {_UNFINISHED} AND NOT {_IS_KNOWN})"
         return self._select(
             f'SELECT {_POSITION} AS place, request_id, "row", deployment, rank, {_REMAINDER},'
-            f" {part}, label, subject, {_KEY} FROM staged WHERE place >= {start}"
+            f" {part}, label, subject, {_KEY} FROM staged WHERE place >= {start}{due}"
             " ORDER BY 1, 2, 3, 4, 5 DESC, 6 DESC"
         )
 
