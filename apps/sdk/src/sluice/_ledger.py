@@ -169,7 +169,7 @@ class Outcomes(ClientBase):
                 locate_table(path), encoding, correct=correct, deployment=deployment
             )
         with open_target_ledger(self._target, "label") as ledger:
-            return submit_labels(ledger, [one.record for one in labels], doubtful)
+            return submit_labels(ledger, (one.record for one in labels.shuffle()), doubtful)
 
     @public
     def import_events(

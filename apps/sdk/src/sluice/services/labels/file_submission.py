@@ -1,11 +1,12 @@
 """Submits the labels or events of a file for a command, and summarizes the result by line."""
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
+from itertools import islice
+from typing import TypeVar
 
 from sluice_base.text import Text, join_texts
-from sluice_components.predict.batch_revision import rank_label
 from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
 from sluice_ledger.records import KpiEvent, Label
@@ -13,7 +14,8 @@ from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.labels.outcome_files import LocatedRecord, Record, format_request_row
+from sluice.services.labels.outcome_files import format_request_row
+from sluice.services.labels.record_spool import LocatedRecord, Record, RecordSpool
 from sluice.services.messages.notices import warn
 
 BATCH = 5_000
@@ -23,13 +25,22 @@ MAX_SHOWN = 10
 """The number of lines that are listed individually. The rest are counted."""
 SCOPE_HINT = Text("set {--deployment}, or add a column `deployment`")
 Show = Callable[[str], None]
+_Item = TypeVar("_Item")
+
+
+def split_batches(items: Iterable[_Item], size: int) -> Iterator[list[_Item]]:
+    """Yield at least one batch, so that the ledger is also checked for an empty table."""
+    rest = iter(items)
+    yield list(islice(rest, size))
+    while batch := list(islice(rest, size)):
+        yield batch
 
 
 def submit_labels(
     target: Target,
     url: str | None,
     show: Show,
-    labels: Sequence[LocatedRecord[Label]],
+    labels: RecordSpool[Label],
     doubtful: Collection[str],
 ) -> int:
     """Submit the result of `read_labels`, and return how many conflict or may be too late.
@@ -37,21 +48,16 @@ def submit_labels(
     Raises:
         LedgerError: Some labels were rejected.
     """
-    labels = sorted(labels, key=lambda one: rank_label(one.record.request_id))
     with open_named_ledger(target, url, "label", may_create=True) as opened:
-        if not doubtful:
-            return submit_records(
-                target, "labels", show, (labels, opened.take_labels), with_late=True
-            )
-        sure = [one for one in labels if one.record.request_id not in doubtful]
-        others = [one for one in labels if one.record.request_id in doubtful]
+        sure = (one for one in labels.shuffle() if one.record.request_id not in doubtful)
+        others = (one for one in labels if one.record.request_id in doubtful)
         take_answered = partial(opened.take_labels, answered_only=True)
-        parts = (sure, opened.take_labels), (others, take_answered)
+        parts = [(sure, opened.take_labels), *([(others, take_answered)] if doubtful else [])]
         return submit_records(target, "labels", show, *parts, with_late=True)
 
 
 def submit_events(
-    target: Target, url: str | None, show: Show, events: Sequence[LocatedRecord[KpiEvent]]
+    target: Target, url: str | None, show: Show, events: RecordSpool[KpiEvent]
 ) -> int:
     """Submit events, and return the number rejected as conflicting.
 
@@ -66,7 +72,7 @@ def submit_records(
     target: Target,
     what: str,
     show: Show,
-    *parts: tuple[Sequence[LocatedRecord[Record]], Callable[[Iterable[Record]], BatchResult]],
+    *parts: tuple[Iterable[LocatedRecord[Record]], Callable[[Iterable[Record]], BatchResult]],
     with_late: bool = False,
 ) -> int:
     """Submit records, show a summary, and return the number that conflict with earlier ones.
@@ -83,14 +89,11 @@ def submit_records(
     """
     counts: Counter[str] = Counter()
     contradictions: list[str] = []
-    refused: list[tuple[str, Refusal]] = []
+    refused = _Refusals()
     unpredicted: list[str] = []
+    examples: dict[bool, Record] = {}  # the first record with each kind of ID
     retention_days = 0
-    batches = (
-        (records[start : start + BATCH], take)
-        for records, take in parts
-        for start in range(0, max(len(records), 1), BATCH)  # check the ledger even if empty
-    )
+    batches = ((batch, take) for records, take in parts for batch in split_batches(records, BATCH))
     for batch, take in batches:
         try:
             taken = take([one.record for one in batch])
@@ -102,22 +105,23 @@ def submit_records(
                     " are ignored"
                 )
             raise
-        counts.update({name: getattr(taken, name) for name in _COUNTS})
+        counts.update({name: getattr(taken, name) for name in _COUNTS}, total=len(batch))
         contradictions += format_contradictions(taken.contradictions, batch)
-        unpredicted += taken.unpredicted
+        del contradictions[MAX_SHOWN:]
+        unpredicted = list(dict.fromkeys([*unpredicted, *taken.unpredicted]))[:MAX_SHOWN]
         retention_days = taken.retention_days or retention_days
-        refused += ((batch[one.index].location, one) for one in taken.refused)
+        refused.add((batch[one.index].location, one) for one in taken.refused)
+        for _, record in batch:
+            examples.setdefault(_may_lack_zeros(record.request_id), record)
     show(format_summary(target, what, counts, contradictions))
     warn_about_classes(unpredicted)
-    ids = [one.record.request_id for records, _ in parts for one in records]
-    if ids and counts["unanswered"] == len(ids):
-        first = next(one.record for records, _ in parts for one in records)
-        warn_about_ids(what, ids, first.deployment)
+    if (firsts := list(examples.values())) and counts["unanswered"] == counts["total"]:
+        warn_about_ids(what, [one.request_id for one in firsts], firsts[0].deployment)
     if retention_days:
         warn(explain_expiry(what, retention_days))
-    if refused:
-        hint = SCOPE_HINT if any(one.code == AMBIGUOUS for _, one in refused) else ""
-        problem = _format_refusals(what, refused, len(ids))
+    if refused.count:
+        hint = SCOPE_HINT if refused.has_ambiguous else ""
+        problem = refused.format(what, counts["total"])
         raise LedgerError(problem, hint=hint, code="RecordsRejected")
     return counts["contradicting"] + (counts["unanswered"] if with_late and retention_days else 0)
 
@@ -142,7 +146,7 @@ def warn_about_ids(what: str, ids: Sequence[str], deployment: str) -> None:
     """Warn that no request ID matches a prediction, which is usually a mistake."""
     cut = (
         "; spreadsheets remove leading zeros, so if your IDs have any, import that column as text"
-        if all(map(str.isdecimal, ids)) and not any(one.startswith("0") for one in ids)
+        if all(map(_may_lack_zeros, ids))
         else ""
     )
     scope = f" of the deployment {deployment!r}" * bool(deployment)
@@ -151,6 +155,10 @@ def warn_about_ids(what: str, ids: Sequence[str], deployment: str) -> None:
         f"none of these {what} matches a prediction{scope} yet; {check}compare the first"
         f" request_id, {ids[0]!r}, with the IDs of your requests{cut}"
     )
+
+
+def _may_lack_zeros(request_id: str) -> bool:
+    return request_id.isdecimal() and not request_id.startswith("0")
 
 
 def _format_new(counts: Counter[str], what: str) -> str:
@@ -208,18 +216,35 @@ def format_contradictions(
         yield f"{format_request_row(one)} was {one.kept}, now {one.refused}{line}"
 
 
-def _format_refusals(what: str, refused: Sequence[tuple[str, Refusal]], total: int) -> str:
-    """List the rejected records. If there are many, list each reason once."""
-    groups = defaultdict[tuple[str, str], list[str]](list)
-    for location, one in refused:
-        groups[one.reason, "" if len(refused) > MAX_SHOWN else location].append(location)
-    shown = list(groups.items())[:MAX_SHOWN]
-    lines = [
-        f"{first}{f' and {len(others):,} more' if others else ''}: {reason}"
-        for (reason, _), (first, *others) in shown
-    ]
-    if more := len(refused) - sum(len(locations) for _, locations in shown):
-        lines.append(f"and {more:,} more")
-    if len(refused) == total:
-        return "\n".join((*lines, f"no {what} were accepted"))
-    return "\n".join((*lines, f"these {what} were rejected; all others in the file were accepted"))
+class _Refusals:
+    """The first rejected records, and the counts of the first reasons."""
+
+    def __init__(self) -> None:
+        self.count, self.has_ambiguous = 0, False
+        self._first: list[str] = []
+        self._reasons: dict[str, tuple[str, int]] = {}
+
+    def add(self, refused: Iterable[tuple[str, Refusal]]) -> None:
+        for location, one in refused:
+            self.count += 1
+            self.has_ambiguous |= one.code == AMBIGUOUS
+            if self.count <= MAX_SHOWN:
+                self._first.append(f"{location}: {one.reason}")
+            if one.reason in self._reasons or len(self._reasons) < MAX_SHOWN:
+                first, count = self._reasons.get(one.reason, (location, 0))
+                self._reasons[one.reason] = first, count + 1
+
+    def format(self, what: str, total: int) -> str:
+        """List the rejected records. If there are many, list each reason once."""
+        lines = list(self._first)
+        if self.count > MAX_SHOWN:
+            lines = [
+                f"{first}{f' and {count - 1:,} more' if count > 1 else ''}: {reason}"
+                for reason, (first, count) in self._reasons.items()
+            ]
+        if more := self.count - sum(count for _, count in self._reasons.values()):
+            lines.append(f"and {more:,} more")
+        if self.count == total:
+            return "\n".join((*lines, f"no {what} were accepted"))
+        others = "all others in the file were accepted"
+        return "\n".join((*lines, f"these {what} were rejected; {others}"))

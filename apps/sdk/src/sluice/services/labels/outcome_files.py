@@ -2,10 +2,10 @@
 
 import re
 import time
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
+from itertools import groupby, islice
 from pathlib import Path
-from typing import Generic, NamedTuple, TypeVar
 
 from sluice_base.labels import parse_number
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
@@ -16,7 +16,8 @@ from sluice_ledger.label_parser import texts_match
 from sluice_ledger.records import KpiEvent, Label
 from sluice_ledger.validation import MAX_ROW, validate_records
 
-from sluice.services.labels.table_file import SKIPPED_TOTAL, Columns, TableRow, read_rows
+from sluice.services.labels.record_spool import LocatedRecord, Record, RecordSpool
+from sluice.services.labels.table_file import SKIPPED_TOTAL, Columns, TableRow, iter_table
 from sluice.services.messages.notices import warn
 
 _OPTIONAL = ("row", "subject", "deployment")
@@ -37,19 +38,11 @@ _PROOF = 6
 _NOTE = re.compile(r"(?:applied )?filters?\b.*|[0-9]+ [^\W\d].*|[^:]+: .*", re.IGNORECASE)
 """Matches footers that programs write below a table, such as `Filter: Status = open` or `2
 rows`."""
-Record = TypeVar("Record", Label, KpiEvent)
-
-
-class LocatedRecord(NamedTuple, Generic[Record]):
-    """A record and its location in the file."""
-
-    location: str
-    record: Record
 
 
 def read_labels(
     file: str | Path, encoding: str | None, *, correct: bool, deployment: str = ""
-) -> tuple[list[LocatedRecord[Label]], Collection[str]]:
+) -> tuple[RecordSpool[Label], Collection[str]]:
     """Return the labels, and the IDs that may be rounded and therefore need a prediction.
 
     `deployment` applies to the lines that name none.
@@ -57,14 +50,18 @@ def read_labels(
     Raises:
         LedgerError: A line is invalid.
     """
-    lines = _read_label_lines(file, encoding)
-    doubtful = check_long_ids(lines, "request_id")
-    labels = [
-        LocatedRecord(line.location, parse_label(line, deployment, correct=correct))
-        for line in lines
-    ]
-    labels = _drop_summary(labels)
-    _check_row_numbers(labels, has_rows=any(line.cells["row"] for line in lines))
+    has_rows = False
+
+    def parse() -> Iterator[LocatedRecord[Label]]:
+        nonlocal has_rows
+        for line in _read_label_lines(file, encoding):
+            has_rows |= bool(line.cells["row"])
+            yield LocatedRecord(line.location, parse_label(line, deployment, correct=correct))
+
+    labels = RecordSpool(parse())
+    doubtful = check_long_ids(_list_ids(labels, "request_id"), "request_id")
+    _drop_summary(labels)
+    _check_row_numbers(labels, has_rows=has_rows)
     if correct:
         _check_one_label_per_row(labels)
     _check_records(labels)
@@ -73,7 +70,7 @@ def read_labels(
 
 def read_events(
     file: str | Path, encoding: str | None, deployment: str = ""
-) -> list[LocatedRecord[KpiEvent]]:
+) -> RecordSpool[KpiEvent]:
     """Return the events in a table.
 
     Raises:
@@ -81,30 +78,41 @@ def read_events(
     """
     required = ("event_id", "request_id", "name", "value")
     columns = Columns(required=required, optional=_OPTIONAL, number="value")
-    lines = read_rows(file, columns, encoding)
+    lines = iter_table(file, columns, encoding)
+    events = RecordSpool(
+        LocatedRecord(line.location, _parse_event(line, deployment)) for line in lines
+    )
     for column in ("event_id", "request_id"):
-        check_long_ids(lines, column)
-    events = [LocatedRecord(line.location, _parse_event(line, deployment)) for line in lines]
+        check_long_ids(_list_ids(events, column), column)
     _check_records(events)
     return events
 
 
-def _read_label_lines(file: str | Path, encoding: str | None) -> list[TableRow]:
-    """Read the labelled rows. Batch output may also have rows without an ID or a label."""
-    columns = ("request_id", "label")
-    lines = read_rows(file, Columns(required=columns, optional=(*columns, *_OPTIONAL)), encoding)
-    with_id = [line for line in lines if line.cells["request_id"]]
-    labelled = [line for line in with_id if line.cells["label"]]
-    if not (labelled and all(map(_is_of_batch, with_id))):
-        for line in lines:
-            line.require_values(columns)
-    for column, cause in (("request_id", " (rejected rows have none)"), ("label", "")):
-        if empty := [line.location for line in lines if not line.cells[column]]:
+def _list_ids(records: RecordSpool[Record], column: str) -> Iterator[TableRow]:
+    return (TableRow(location=at, cells={column: getattr(one, column)}) for at, one in records)
+
+
+def _read_label_lines(file: str | Path, encoding: str | None) -> Iterator[TableRow]:
+    """Yield the labelled rows. Batch output may also have rows without an ID or a label."""
+    names = ("request_id", "label")
+    columns = Columns(required=names, optional=(*names, *_OPTIONAL))
+    first, counts, is_batch = dict[str, TableRow](), Counter[str](), True
+    for line in iter_table(file, columns, encoding):
+        is_batch = is_batch and (not line.cells["request_id"] or _is_of_batch(line))
+        empty = [name for name in names if not line.cells[name]]
+        counts.update(["lines", *(empty or ["labelled"])])
+        for name in empty:
+            first.setdefault(name, line)
+        if not empty:
+            yield line
+    if first and not (counts["labelled"] and is_batch):
+        next(iter(first.values())).require_values(names)
+    for name, cause in (("request_id", " (rejected rows have none)"), ("label", "")):
+        if name in first:
             warn(
-                f"{empty[0]}: skipped {len(empty):,} of {len(lines):,} lines that have no"
-                f" {column}{cause}"
+                f"{first[name].location}: skipped {counts[name]:,} of {counts['lines']:,} lines"
+                f" that have no {name}{cause}"
             )
-    return labelled
 
 
 def _is_of_batch(line: TableRow) -> bool:
@@ -183,12 +191,14 @@ def check_long_ids(lines: Iterable[TableRow], column: str) -> Collection[str]:
     Raises:
         LedgerError: The IDs are rounded.
     """
-    first: dict[str, str] = {}
-    for line in lines:
-        if _LONG_NUMBER.fullmatch(line.cells[column]):
-            first.setdefault(line.cells[column], line.location)
-    ends = "".join(text[_KEPT_DIGITS:] for text in first)
-    if ends.strip("0") or all(text[_KEPT_DIGITS - 1] == "0" for text in first):
+    first, has_last_digit = dict[str, str](), False
+    for line in (one for one in lines if _LONG_NUMBER.fullmatch(one.cells[column])):
+        if (text := line.cells[column])[_KEPT_DIGITS:].strip("0"):
+            return ()
+        has_last_digit |= text[_KEPT_DIGITS - 1] != "0"
+        if len(first) < _PROOF:
+            first.setdefault(text, line.location)
+    if not has_last_digit:
         return ()
     text, location = next(iter(first.items()))
     message = (
@@ -196,7 +206,7 @@ def check_long_ids(lines: Iterable[TableRow], column: str) -> Collection[str]:
         " file have only zeros after the 15th digit; import that column as text, or use the"
         " original file"
     )
-    if len(ends) >= _PROOF:
+    if sum(len(one) - _KEPT_DIGITS for one in first) >= _PROOF:
         raise LedgerError(f"{message} (nothing was submitted)", code="RoundedId")
     warn(message)
     return first.keys()
@@ -217,54 +227,52 @@ def parse_row(line: TableRow) -> int:
     return int(whole[1])
 
 
-def _drop_summary(labels: list[LocatedRecord[Label]]) -> list[LocatedRecord[Label]]:
-    """Return the labels without a trailing total or footer note.
+def _drop_summary(labels: RecordSpool[Label]) -> None:
+    """Remove a trailing total or footer note.
 
     A total in another language is recognized as the only ID without digits, with a numeric label
     that no other row has. It could also be a request, so it is kept with a warning. A label without
     a matching prediction is harmless.
     """
     if len(labels) < 2:  # noqa: PLR2004 - nothing to add up
-        return labels
-    *others, last = (one.record for one in labels)
-    shown = f"{labels[-1].location}: {last.request_id!r} with {last.label!r}"
+        return
+    location, last = next(reversed(labels))
+    others = (one.record for one in islice(labels, len(labels) - 1))
+    shown = f"{location}: {last.request_id!r} with {last.label!r}"
     is_note = _NOTE.fullmatch(last.request_id) and not any(" " in one.request_id for one in others)
     is_number = parse_number(last.label) is not None
     if is_note or (is_number and CAPTION.fullmatch(last.request_id)):
         warn(f"{shown} {SKIPPED_TOTAL}")
-        return labels[:-1]
-    is_alone = last.label not in {one.label for one in others}
-    if is_number and is_alone and not _has_digit(last) and all(map(_has_digit, others)):
-        warn(f"{shown} looks like a total; if it is not a request, remove the line")
-    return labels
+        labels.drop_last()
+    elif is_number and not _has_digit(last):
+        others = (one.record for one in islice(labels, len(labels) - 1))
+        if all(_has_digit(one) and one.label != last.label for one in others):
+            warn(f"{shown} looks like a total; if it is not a request, remove the line")
 
 
 def _has_digit(label: Label) -> bool:
     return any(letter.isdigit() for letter in label.request_id)
 
 
-def _check_row_numbers(labels: Sequence[LocatedRecord[Label]], *, has_rows: bool) -> None:
+def _check_row_numbers(labels: RecordSpool[Label], *, has_rows: bool) -> None:
     """Detect labels for multi-row requests that lack `row` or number the rows from 1.
 
     Raises:
         LedgerError: The rows are one-based, so each label would apply to the next row.
     """
-    rows: defaultdict[tuple[str, str], list[int]] = defaultdict(list)
-    for one in labels:
-        rows[one.record.request_id, one.record.deployment].append(one.record.row)
-    longest = max(rows, key=lambda request: len(rows[request]), default=("", ""))
-    count = len(rows.get(longest, ()))
-    if not has_rows and count > _MAX_REPEATS:
+    longest = [one.record for one in labels.find_longest_request()]
+    if not has_rows and (count := len(longest)) > _MAX_REPEATS:
         warn(
-            f"{count:,} lines label the first row of request {longest[0]!r}; if they are for"
-            " different rows, add a `row` column with each row's zero-based position in its request"
+            f"{count:,} lines label the first row of request {longest[0].request_id!r}; if they"
+            " are for different rows, add a `row` column with each row's zero-based position in its"
+            " request"
         )
-    if rows and all({*one} == {*range(1, len({*one}) + 1)} for one in rows.values()):
+    if has_rows and labels.is_one_based():
         message = (
-            f"{labels[0].location}: `row` starts at 1 in every request, but it is zero-based;"
-            " number the rows from 0"
+            f"{next(iter(labels)).location}: `row` starts at 1 in every request, but it is"
+            " zero-based; number the rows from 0"
         )
-        if max(rows[longest]) >= _SURE_ROWS:
+        if max(one.row for one in longest) >= _SURE_ROWS:
             raise LedgerError(
                 f"{message}, or add a label for row 0 (nothing was submitted)",
                 code="OneBasedRowIndex",
@@ -272,13 +280,13 @@ def _check_row_numbers(labels: Sequence[LocatedRecord[Label]], *, has_rows: bool
         warn(f"{message}, unless the first rows are meant to have no label")
 
 
-def _check_one_label_per_row(labels: Iterable[LocatedRecord[Label]]) -> None:
+def _check_one_label_per_row(labels: RecordSpool[Label]) -> None:
     """Reject a file with two different labels for one row, because neither takes precedence."""
-    first: dict[tuple[str, int, str], LocatedRecord[Label]] = {}
-    for one in labels:
-        other = first.setdefault(
-            (one.record.request_id, one.record.row, one.record.deployment), one
-        )
+    rows = groupby(
+        labels.find_repeated(),
+        lambda one: (one.record.request_id, one.record.row, one.record.deployment),
+    )
+    for other, one in ((first, one) for _, (first, *later) in rows for one in later):
         label, before = one.record.label, other.record.label
         if not (texts_match(label, before) or texts_match(before, label)):
             line = other.location.rpartition(":")[2]
@@ -290,11 +298,12 @@ def _check_one_label_per_row(labels: Iterable[LocatedRecord[Label]]) -> None:
             )
 
 
-def _check_records(records: Sequence[LocatedRecord[Record]]) -> None:
-    _, refusals = validate_records(one.record for one in records)
-    if refusals:
-        location, reason = records[refusals[0].index].location, refusals[0].reason
-        raise LedgerError(f"{location}: {reason} (nothing was submitted)", code="InvalidRecord")
+def _check_records(records: RecordSpool[Record]) -> None:
+    for location, record in records:
+        for refusal in validate_records([record])[1]:
+            raise LedgerError(
+                f"{location}: {refusal.reason} (nothing was submitted)", code="InvalidRecord"
+            )
 
 
 def format_request_row(record: Label | Contradiction) -> str:

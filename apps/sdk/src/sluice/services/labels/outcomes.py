@@ -4,7 +4,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, Final, Generic, TypeVar
 
@@ -22,7 +22,7 @@ from sluice_ledger.records import SHARED, KpiEvent, Label, canonical_text
 from sluice_ledger.validation import validate_records
 
 from sluice.errors import InvalidInputError
-from sluice.services.labels.file_submission import warn_about_classes
+from sluice.services.labels.file_submission import BATCH, split_batches, warn_about_classes
 from sluice.services.labels.table_file import to_plain_outcomes
 from sluice.services.messages.notices import warn
 from sluice.services.tables.frames import simplify_column
@@ -226,7 +226,8 @@ class _Totals(Generic[Record]):
         early = []
         for start in range(0, len(records), MAX_REPORTED):  # so that each rejection is listed
             batch = records[start : start + MAX_REPORTED]
-            self.results.append(result := take(batch))
+            result = take(batch)
+            self.results.append(replace(result, refused=()))
             for one in result.refused:
                 if one.code == "UnknownRequestId":
                     early.append(batch[one.index])
@@ -266,32 +267,40 @@ class _Totals(Generic[Record]):
 
 
 def submit_labels(
-    ledger: Ledger, labels: Sequence[Label], doubtful: Collection[str] = ()
+    ledger: Ledger, labels: Iterable[Label], doubtful: Collection[str] = ()
 ) -> Submission:
     """Submit labels. They wait for their predictions, without which no class can be checked.
 
-    A label for one of the `doubtful` request IDs is rejected if it has no prediction.
+    A label for one of the `doubtful` request IDs is rejected if it has no prediction. Labels that
+    are not a sequence must be in the order of `rank_label`.
 
     Raises:
         InvalidInputError: Some labels were rejected. The others were stored.
     """
     totals, take_matched = _Totals[Label](), partial(ledger.take_labels, answered_only=True)
-    early = totals.submit(sorted(labels, key=lambda one: rank_label(one.request_id)), take_matched)
-    deadline = time.monotonic() + ARRIVAL_SECONDS
-    while early and time.monotonic() < deadline:
-        time.sleep(_POLL_SECONDS)
-        early = totals.submit(early, take_matched)
-    totals.rejected += [
-        f"{one.request_id}: the ID may be rounded, and matches no prediction; use the original ID"
-        for one in early
-        if one.request_id in doubtful
-    ]
-    early = [one for one in early if one.request_id not in doubtful]
-    totals.submit(early, ledger.take_labels)
-    if early:
+    if isinstance(labels, Sequence):
+        labels = sorted(labels, key=lambda one: rank_label(one.request_id))
+    deadline, total, unmatched, example = 0.0, 0, 0, ""
+    for batch in split_batches(labels, BATCH):
+        if early := totals.submit(batch, take_matched):
+            deadline = deadline or time.monotonic() + ARRIVAL_SECONDS
+        while early and time.monotonic() < deadline:
+            time.sleep(_POLL_SECONDS)
+            early = totals.submit(early, take_matched)
+        totals.rejected += [
+            f"{one.request_id}: the ID may be rounded, and matches no prediction; use the"
+            " original ID"
+            for one in early
+            if one.request_id in doubtful
+        ]
+        early = [one for one in early if one.request_id not in doubtful]
+        totals.submit(early, ledger.take_labels)
+        total, unmatched = total + len(batch), unmatched + len(early)
+        example = example or next((one.request_id for one in early), "")
+    if unmatched:
         warn(
-            f"{len(early):,} of {len(labels):,} labels match no prediction yet, such as that for"
-            f" {early[0].request_id!r}; they count if it arrives later, but check the request IDs"
+            f"{unmatched:,} of {total:,} labels match no prediction yet, such as that for"
+            f" {example!r}; they count if it arrives later, but check the request IDs"
         )
     return totals.finish("labels", "pass `correct=True` to replace it")
 

@@ -95,7 +95,12 @@ class TableRow:
 
 
 def read_rows(path: str | Path, columns: Columns, encoding: str | None = None) -> list[TableRow]:
-    """Read all non-blank rows of a table.
+    """Return the rows of `iter_table`."""
+    return list(iter_table(path, columns, encoding))
+
+
+def iter_table(path: str | Path, columns: Columns, encoding: str | None) -> Iterator[TableRow]:
+    """Yield all non-blank rows of a table. Only one file is in memory at a time.
 
     Args:
         path: A file, a pipe, a folder, a glob pattern or a URL.
@@ -108,7 +113,8 @@ def read_rows(path: str | Path, columns: Columns, encoding: str | None = None) -
     _check_encoding(encoding)
     try:
         with _open_files(str(path)) as files:
-            return [row for file in files for row in _read_file(file, columns, encoding)]
+            for file in files:
+                yield from _read_file(file, columns, encoding)
     except StoreUnavailableError:
         raise
     except SourceError as error:

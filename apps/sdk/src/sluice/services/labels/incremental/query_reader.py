@@ -4,7 +4,6 @@ A row can be added, changed or removed at any watermark. Only a checksum of the 
 these changes, and databases have no common function for one, so the rows themselves are read.
 """
 
-
 import time
 from collections.abc import Iterator
 from contextlib import closing
