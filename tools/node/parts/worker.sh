@@ -67,9 +67,11 @@ start_kubelet() {
 write_cni() { # pods keep their addresses between nodes, so only a single node masquerades
   local masquerade=false
   ! is_single_node || masquerade=true
-  cat >"$NODE_STATE/cni/10-bridge.conflist" <<JSON
+  rm -f "$NODE_STATE"/cni/*.conflist # containerd reads only the first
+  # unlike a bridge, routed links reach Services without the kernel module br_netfilter
+  cat >"$NODE_STATE/cni/10-pods.conflist" <<JSON
 {"cniVersion": "0.4.0", "name": "$CLUSTER", "plugins": [
-  {"type": "bridge", "bridge": "cni0", "isGateway": true, "ipMasq": $masquerade, "hairpinMode": true,
+  {"type": "ptp", "ipMasq": $masquerade,
    "ipam": {"type": "host-local", "dataDir": "$NODE_STATE/leases",
             "ranges": [[{"subnet": "$POD_CIDR"}]], "routes": [{"dst": "$EVERYWHERE"}]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
