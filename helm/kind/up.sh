@@ -1,10 +1,11 @@
 #!/bin/sh
 # Create a kind cluster and install Seldon Core 2 and Sluice in the namespace sluice. The script is safe to rerun after
 # a failure, and keeps an existing cluster's data. It requires docker, helm, and kind and kubectl in the versions below.
-# KUBEFLOW=false omits Kubeflow Pipelines. That is the default on Arm, where its metadata store has no image.
-# BACKEND=Kubernetes omits Seldon Core.
+# KUBEFLOW=false omits Kubeflow Pipelines, and BACKEND=Kubernetes omits Seldon Core. Both are the default on Arm, because
+# Kubeflow's metadata store and Seldon have only amd64 images.
 set -eu
 cd "$(dirname "$0")/../.."
+requested_backend=${BACKEND:-}
 . helm/kind/backend.sh
 kind=0.30.0
 kubectl=1.34.4
@@ -37,6 +38,8 @@ cpus=$(docker info --format '{{.NCPU}}')
 [ "${cpus:-3}" -ge 3 ] || fail "Docker has $cpus CPUs, which cannot hold all Pods; give it 4, or use 'make stack-up'"
 case $(uname -m) in
     arm64 | aarch64)
+        BACKEND=${requested_backend:-Kubernetes}
+        . helm/kind/backend.sh
         [ "$BACKEND" != SeldonV2 ] ||
             echo "helm/kind/up.sh: warning: Seldon Core $seldon has only amd64 images, which need emulation here" >&2
         kubeflow=${KUBEFLOW:-false}
@@ -44,6 +47,12 @@ case $(uname -m) in
     *) kubeflow=${KUBEFLOW:-true} ;;
 esac
 [ "$kubeflow" = true ] || [ "$kubeflow" = false ] || fail "KUBEFLOW is '$kubeflow'; set it to true or false"
+needed=2700 # in MiB: the requests of all Pods, including those of kind and one model
+[ "$kubeflow" = false ] || needed=$((needed + 1350))
+[ "$BACKEND" != SeldonV2 ] || needed=$((needed + 2250))
+bytes=$(docker info --format '{{.MemTotal}}')
+[ -z "$bytes" ] || [ $((bytes >> 20)) -ge $needed ] ||
+    fail "Docker has $((bytes >> 20)) MiB of memory, but the Pods request $needed; give it 8 GiB, or 4 GiB with 'make kind-up KUBEFLOW=false BACKEND=Kubernetes'"
 
 if kind get clusters 2>/dev/null | grep -qx sluice; then
     existed=true
@@ -63,6 +72,9 @@ KUBECONFIG=$(mktemp)
 export KUBECONFIG
 trap 'rm -f "$KUBECONFIG"' EXIT
 kind get kubeconfig --name sluice >"$KUBECONFIG"
+# kindnet checks each new connection against the NetworkPolicies, and stalls them under its default limits
+kubectl patch daemonset kindnet --namespace kube-system \
+    --patch '{"spec":{"template":{"spec":{"containers":[{"name":"kindnet-cni","resources":{"limits":null}}]}}}}'
 if $existed; then # the tags are unchanged, so Kubernetes would keep the old Pods
     # Seldon's scheduler must keep running, or it would forget the models
     kubectl delete pod --namespace sluice --wait=false \
@@ -76,4 +88,4 @@ if [ "$BACKEND" = SeldonV2 ]; then
         --namespace sluice --values helm/seldon/official/setup.values.yaml \
         --values helm/kind/seldon-setup.values.yaml
 fi
-sh helm/kind/install.sh "--context kind-sluice" --set "kfp.enabled=$kubeflow" "$@"
+sh helm/kind/install.sh "--context kind-sluice" "$@" --set "kfp.enabled=$kubeflow"

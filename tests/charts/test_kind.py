@@ -181,10 +181,28 @@ def test_a_stopped_docker_is_reported_before_anything_is_created(shelf: Path) ->
 
 
 def test_too_few_cpus_are_reported_before_anything_is_created(shelf: Path) -> None:
-    write(shelf / "docker", "'docker info --format '*) echo 2 ;;")
+    write(shelf / "docker", "*NCPU*) echo 2 ;;")
     done, asked = brought_up(shelf)
     assert (done.returncode, "2 CPUs" in done.stderr) == (1, True)
     assert [one for one in asked if "create" in one] == []
+
+
+@pytest.mark.parametrize(
+    ("variables", "code"), [({}, 1), ({"KUBEFLOW": "false", "BACKEND": "Kubernetes"}, 0)]
+)
+def test_too_little_memory_is_reported_before_anything_is_created(shelf, variables, code) -> None:
+    write(shelf / "docker", f"*MemTotal*) echo {3900 << 20} ;;")
+    done, asked = brought_up(shelf, **variables)
+    assert (done.returncode, "3900 MiB" in done.stderr) == (code, bool(code))
+    assert any(one.startswith("kind create") for one in asked) != bool(code)
+
+
+@pytest.mark.parametrize(("backend", "has_seldon"), [("", False), ("SeldonV2", True)])
+def test_arm_gets_seldon_only_on_request(shelf: Path, backend, has_seldon) -> None:
+    write(shelf / "uname", "*) echo arm64 ;;")
+    *before, install, _ = brought_up(shelf, BACKEND=backend)[1]
+    assert any("seldon-core" in one for one in before) == has_seldon
+    assert ("global.backend=Kubernetes" in install) != has_seldon
 
 
 def test_pods_are_replaced_only_in_an_existing_cluster(shelf: Path) -> None:
