@@ -161,6 +161,12 @@ def test_an_offer_to_upgrade_to_tls_is_ignored(chat):
     assert (response.status_code, response.content) == (200, b"up")
 
 
+def test_a_websocket_is_refused_as_unsupported(chat):
+    response = chat.http.get(chat.url, headers={"connection": "Upgrade", "upgrade": "websocket"})
+    assert (response.status_code, "www-authenticate" in response.headers) == (403, False)
+    assert "WebSocket and other protocol upgrades are not supported" in response.json()["error"]
+
+
 def test_a_stream_that_its_caller_leaves_can_be_rated(chat):
     def is_counted():
         route = {"x-sluice-route": chat.revision}

@@ -118,14 +118,18 @@ def build_reply_mappers() -> list[Json]:
         f"Too many requests: the %RESP({LIMIT_HEADER})% has reached its rate limit; try again in"
         " %RESP(retry-after)% s"
     )
-    has_api_token = {
-        "header_filter": {"header": {"name": "x-sluice-credentials", "present_match": True}}
-    }
+    has_api_token, is_upgrade = (
+        {"header_filter": {"header": {"name": name, "present_match": True}}}
+        for name in ("x-sluice-credentials", "upgrade")
+    )
     unknown = "the API token is invalid, revoked or for another deployment"
     realm = 'Bearer realm="sluice"'
     return [
         _build_mapper(401, f"Unauthorized: {unknown}; {send}", realm, has_api_token),
         _build_mapper(401, f"Unauthorized: %LOCAL_REPLY_BODY%; {send}", realm),
+        _build_mapper(
+            403, "WebSocket and other protocol upgrades are not supported", "", is_upgrade
+        ),
         _build_mapper(
             403, f"Forbidden: %LOCAL_REPLY_BODY%; {see}", f'{realm}, error="insufficient_scope"'
         ),
