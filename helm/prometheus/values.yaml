@@ -13,6 +13,8 @@ global:
   sluiceImageRegistry: ''
   # Image pull Secrets, in addition to each chart's own.
   imagePullSecrets: []
+  # Workspace of your own MLflow server, if it has several.
+  mlflowWorkspace: ''
   # StorageClass for volumes that specify none. If empty, the cluster's default is used.
   storageClass: ''
   # What the umbrella chart does on installation if a volume's StorageClass does not exist. The
@@ -187,5 +189,6 @@ resources:
 networkPolicy:
   # Create a NetworkPolicy. It takes effect only if the network plugin enforces policies.
   enabled: true
-  # Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace.
-  sources: [{podSelector: {}}]
+  # Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace except
+  # model servers.
+  sources: [{podSelector: {matchExpressions: [{key: seldon-server-name, operator: DoesNotExist}, {key: app.kubernetes.io/name, operator: NotIn, values: [sluice-model-server]}]}}]

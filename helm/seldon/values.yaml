@@ -13,6 +13,8 @@ global:
   sluiceImageRegistry: ''
   # Image pull Secrets, in addition to each chart's own.
   imagePullSecrets: []
+  # Workspace of your own MLflow server, if it has several.
+  mlflowWorkspace: ''
   # StorageClass for volumes that specify none. If empty, the cluster's default is used.
   storageClass: ''
   # What the umbrella chart does on installation if a volume's StorageClass does not exist. The
@@ -265,8 +267,8 @@ relay:
       topologySpreadConstraints: []
       # PriorityClass of the Pods.
       priorityClassName: ''
-    # With `networkPolicy.enabled`, what the Pods can reach besides DNS and the charts' ledger and
-    # object store, as in a NetworkPolicy's `egress`.
+    # What the Pods can reach besides DNS and the charts' ledger and object store, as in a
+    # NetworkPolicy's `egress`.
     egress: []
 # The ServerConfig `mlserver`, which is the template for per-revision Servers.
 serverConfig:
@@ -355,12 +357,17 @@ disruptionBudget:
   maxUnavailable: 1
 # Makes the gateway the only route to the models.
 networkPolicy:
-  # Allow only the gateway to reach Seldon's Envoy, and only that Envoy to reach model servers.
-  enabled: false
+  # Allow only the gateway to reach Seldon's Envoy, only that Envoy to reach model servers, and only
+  # Seldon's own Pods to reach its scheduler.
+  enabled: true
   # Additional peers that can call `seldon-mesh` without a token, as in `ingress[].from`.
   callers: []
-  # Peers that can read routes and metrics. Must include the operator and Prometheus.
-  observers: [{podSelector: {}}]
+  # Peers that can read routes and metrics. Must include the operator and Prometheus. By default,
+  # all Pods in the namespace except model servers.
+  observers: [{podSelector: {matchExpressions: [{key: seldon-server-name, operator: DoesNotExist}, {key: app.kubernetes.io/name, operator: NotIn, values: [sluice-model-server]}]}}]
+  # Other namespaces in which Seldon's operator may run. It must reach the scheduler to load a
+  # model.
+  controllerNamespaces: [sluice, seldon-system, seldon-mesh]
 # Scrape all model servers through the Prometheus Operator. Gates depend on these metrics.
 podMonitor:
   # Create a PodMonitor.

@@ -77,7 +77,7 @@ containerDefaults:
 # Restricts access to the team's Pods, if the network plugin enforces policies.
 networkPolicy:
   # Allow connections only from the team's own Pods and from `namespaces`. The `seldon` chart covers
-  # the gateway, Seldon's Envoy and model servers.
+  # the gateway, Seldon's Envoy and scheduler, and model servers.
   enabled: true
   # Additional namespaces that can connect, such as an ingress controller's. The release namespace
   # is always allowed.

@@ -13,6 +13,8 @@ global:
   sluiceImageRegistry: ''
   # Image pull Secrets, in addition to each chart's own.
   imagePullSecrets: []
+  # Workspace of your own MLflow server, if it has several.
+  mlflowWorkspace: ''
   # StorageClass for volumes that specify none. If empty, the cluster's default is used.
   storageClass: ''
   # What the umbrella chart does on installation if a volume's StorageClass does not exist. The

@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-403e1106af81
+  name: train-flights-late-9d474117fa90
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-403e1106af81
+  displayName: train-flights-late-9d474117fa90
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1439,6 +1439,8 @@ spec:
                   envVar: MLFLOW_TRACKING_URI
                 - configMapKey: MLFLOW_REGISTRY_URI
                   envVar: MLFLOW_REGISTRY_URI
+                - configMapKey: MLFLOW_WORKSPACE
+                  envVar: MLFLOW_WORKSPACE
                 - configMapKey: MLFLOW_S3_ENDPOINT_URL
                   envVar: MLFLOW_S3_ENDPOINT_URL
                 optional: true
@@ -1571,6 +1573,8 @@ spec:
                   envVar: MLFLOW_TRACKING_URI
                 - configMapKey: MLFLOW_REGISTRY_URI
                   envVar: MLFLOW_REGISTRY_URI
+                - configMapKey: MLFLOW_WORKSPACE
+                  envVar: MLFLOW_WORKSPACE
                 - configMapKey: MLFLOW_S3_ENDPOINT_URL
                   envVar: MLFLOW_S3_ENDPOINT_URL
                 - configMapKey: SLUICE_LEDGER_URL

@@ -1459,6 +1459,8 @@ platforms:
               envVar: MLFLOW_TRACKING_URI
             - configMapKey: MLFLOW_REGISTRY_URI
               envVar: MLFLOW_REGISTRY_URI
+            - configMapKey: MLFLOW_WORKSPACE
+              envVar: MLFLOW_WORKSPACE
             - configMapKey: MLFLOW_S3_ENDPOINT_URL
               envVar: MLFLOW_S3_ENDPOINT_URL
             optional: true
@@ -1591,6 +1593,8 @@ platforms:
               envVar: MLFLOW_TRACKING_URI
             - configMapKey: MLFLOW_REGISTRY_URI
               envVar: MLFLOW_REGISTRY_URI
+            - configMapKey: MLFLOW_WORKSPACE
+              envVar: MLFLOW_WORKSPACE
             - configMapKey: MLFLOW_S3_ENDPOINT_URL
               envVar: MLFLOW_S3_ENDPOINT_URL
             - configMapKey: SLUICE_LEDGER_URL

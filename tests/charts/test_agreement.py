@@ -150,7 +150,7 @@ def test_pipeline_steps_find_keys_and_addresses_where_they_expect_them() -> None
     settings = ClusterSettings()
     addresses = named(objects, "ConfigMap", settings.config_map)["data"]
     read = {key for step in STEPS for key in config_map_keys(step)}
-    assert set(addresses) == read - {"MLFLOW_REGISTRY_URI"}
+    assert set(addresses) == read - {"MLFLOW_REGISTRY_URI", "MLFLOW_WORKSPACE"}
     keys = named(objects, "Secret", settings.secret)["data"]
     readers = {*SOURCE_STEPS} - {*REGISTRY_STEPS}
     assert set(keys) == {key for step in readers for key in secret_keys(step)}

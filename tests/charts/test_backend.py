@@ -43,6 +43,16 @@ def test_the_backend_is_refused_without_a_configured_gateway(value):
         rendered(profile("kind", WITHOUT_SELDON, f"{value}=false"))
 
 
+def test_every_client_of_mlflow_gets_its_workspace():
+    values = ('global.mlflowWorkspace="risk"', 'seldon.packages.mlflowUrl="http://mlflow:5000"')
+    objects = rendered(profile("kind", WITHOUT_SELDON, *values))
+    found, variable = dict(pods(objects)), {"name": "MLFLOW_WORKSPACE", "value": "risk"}
+    for name in ("operator", "monitor"):
+        assert variable in found[f"Deployment sluice-{name}"]["containers"][0]["env"]
+    assert variable in found["PodTemplate sluice-model-server"]["initContainers"][0]["env"]
+    assert named(objects, "ConfigMap", "sluice-pipeline")["data"]["MLFLOW_WORKSPACE"] == "risk"
+
+
 def test_only_the_operator_and_the_download_get_the_token_for_mlflow():
     values = (
         *('seldon.packages.mlflowUrl="http://mlflow:5000"', 'seldon.packages.mlflowSecret="entry"'),

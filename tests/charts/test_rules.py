@@ -155,7 +155,7 @@ def test_every_workload_is_behind_a_network_policy(values: ChartValues) -> None:
     doors = [
         one["spec"]["podSelector"]["matchLabels"]
         for one in objects
-        if one["kind"] == "NetworkPolicy"
+        if one["kind"] == "NetworkPolicy" and "matchLabels" in one["spec"]["podSelector"]
     ]
     for one in objects:
         if one["kind"] in {"Deployment", "StatefulSet"}:

@@ -23,6 +23,7 @@ from tools.chart.part import (
     Port,
     Resources,
     SecretKeys,
+    UnauthenticatedNetwork,
     Url,
     sized,
 )
@@ -271,5 +272,5 @@ class MlflowValues(Chart):
     """Resources of each replica."""
     disruption_budget: Disruption = Disruption()
     """PodDisruptionBudget, which limits evictions during node drains."""
-    network_policy: NetworkPolicy = NetworkPolicy()
+    network_policy: UnauthenticatedNetwork = UnauthenticatedNetwork()
     """Restricts access to MLflow, which has no authentication."""

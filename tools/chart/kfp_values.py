@@ -12,13 +12,13 @@ from tools.chart.part import (
     Chart,
     Filled,
     Image,
-    NetworkPolicy,
     Part,
     Persistence,
     Pod,
     Port,
     Resources,
     SecretKeys,
+    UnauthenticatedNetwork,
     sized,
 )
 
@@ -174,5 +174,5 @@ class KfpValues(Chart):
     """Pod scheduling, metadata and user ID. MySQL always runs as user 999."""
     resources: KfpResources = KfpResources()
     """Requests and limits, by workload."""
-    network_policy: NetworkPolicy = NetworkPolicy()
+    network_policy: UnauthenticatedNetwork = UnauthenticatedNetwork()
     """Restricts access to the Pods."""

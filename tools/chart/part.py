@@ -54,6 +54,8 @@ class Global(Part):
     takes precedence over `imageRegistry`. Other images are not affected."""
     image_pull_secrets: tuple[Name, ...] = ()
     """Image pull Secrets, in addition to each chart's own."""
+    mlflow_workspace: Name = ""
+    """Workspace of your own MLflow server, if it has several."""
     storage_class: Name = ""
     """StorageClass for volumes that specify none. If empty, the cluster's default is used."""
     missing_storage_class: Literal["Warn", "Fail", "Ignore"] = "Warn"
@@ -164,6 +166,31 @@ class NetworkPolicy(Part):
     """Create a NetworkPolicy. It takes effect only if the network plugin enforces policies."""
     sources: tuple[dict[str, Any], ...] = ({"podSelector": {}},)
     """Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace."""
+
+
+WITHOUT_MODEL_SERVERS: tuple[dict[str, Any], ...] = (
+    {
+        "podSelector": {
+            "matchExpressions": [
+                {"key": "seldon-server-name", "operator": "DoesNotExist"},
+                {
+                    "key": "app.kubernetes.io/name",
+                    "operator": "NotIn",
+                    "values": ["sluice-model-server"],
+                },
+            ]
+        }
+    },
+)
+"""The Pods of the namespace, except those that run the code of a model."""
+
+
+class UnauthenticatedNetwork(NetworkPolicy):
+    """Restricts access to Pods that have no authentication."""
+
+    sources: tuple[dict[str, Any], ...] = WITHOUT_MODEL_SERVERS
+    """Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace except
+    model servers."""
 
 
 class Monitor(Part):

@@ -18,6 +18,7 @@ from tools.chart.kfp_values import KfpValues
 from tools.chart.operator_values import LedgerToken
 from tools.chart.operator_values import Values as OperatorValues
 from tools.chart.part import (
+    WITHOUT_MODEL_SERVERS,
     Chart,
     Count,
     Disruption,
@@ -87,13 +88,17 @@ class Gateway(Part):
 class SeldonNetwork(Part):
     """Makes the gateway the only route to the models."""
 
-    enabled: bool = False
-    """Allow only the gateway to reach Seldon's Envoy, and only that Envoy to reach model
-    servers."""
+    enabled: bool = True
+    """Allow only the gateway to reach Seldon's Envoy, only that Envoy to reach model servers, and
+    only Seldon's own Pods to reach its scheduler."""
     callers: tuple[dict[str, Any], ...] = ()
     """Additional peers that can call `seldon-mesh` without a token, as in `ingress[].from`."""
-    observers: tuple[dict[str, Any], ...] = Field(default=({"podSelector": {}},), min_length=1)
-    """Peers that can read routes and metrics. Must include the operator and Prometheus."""
+    observers: tuple[dict[str, Any], ...] = Field(default=WITHOUT_MODEL_SERVERS, min_length=1)
+    """Peers that can read routes and metrics. Must include the operator and Prometheus. By default,
+    all Pods in the namespace except model servers."""
+    controller_namespaces: tuple[Name, ...] = ("sluice", "seldon-system", "seldon-mesh")
+    """Other namespaces in which Seldon's operator may run. It must reach the scheduler to load a
+    model."""
 
 
 class ModelServer(Part):
@@ -140,7 +145,7 @@ class ModelImages(Part):
     pod: Pod = Pod()
     """Scheduling, metadata and user ID. Empty scheduling rules default to those of `pod`."""
     egress: tuple[dict[str, Any], ...] = ()
-    """With `networkPolicy.enabled`, what the Pods can reach besides DNS and the charts' ledger and
+    """What the Pods can reach besides DNS and the charts' ledger and
     object store, as in a NetworkPolicy's `egress`."""
 
 

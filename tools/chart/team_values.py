@@ -39,7 +39,7 @@ class TeamNetwork(Part):
 
     enabled: bool = True
     """Allow connections only from the team's own Pods and from `namespaces`. The `seldon` chart
-    covers the gateway, Seldon's Envoy and model servers."""
+    covers the gateway, Seldon's Envoy and scheduler, and model servers."""
     namespaces: tuple[Name, ...] = ()
     """Additional namespaces that can connect, such as an ingress controller's. The release
     namespace is always allowed."""

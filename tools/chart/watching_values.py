@@ -10,11 +10,11 @@ from tools.chart.part import (
     Duration,
     Image,
     Name,
-    NetworkPolicy,
     Part,
     Persistence,
     Pod,
     Resources,
+    UnauthenticatedNetwork,
     sized,
 )
 
@@ -107,7 +107,7 @@ class PrometheusValues(Chart):
     """Persistent storage, which is kept on uninstall."""
     resources: Resources = sized("200m", "512Mi", "2", "2Gi")
     """Resources of the server."""
-    network_policy: NetworkPolicy = NetworkPolicy()
+    network_policy: UnauthenticatedNetwork = UnauthenticatedNetwork()
     """Restricts access to the server."""
 
 

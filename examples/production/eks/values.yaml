@@ -20,8 +20,6 @@ mlflow:
   artifacts: {bucket: example-sluice-models, region: eu-west-1}
 seldon:
   packages: {region: eu-west-1}
-  # Seldon's rclone accepts commands without authentication, and would run them with the model servers' role.
-  networkPolicy: {enabled: true}
 backup:
   enabled: true
   s3: {url: "s3://example-sluice-backups/sluice", region: eu-west-1}

@@ -11,9 +11,10 @@ operator:
   policy: {install: false, roles: false}
 seldon:
   networkPolicy:
-    enabled: true
     observers:
-      - podSelector: {}
+      - podSelector:
+          matchExpressions:
+            - {key: app.kubernetes.io/name, operator: In, values: [operator, prometheus]}
       - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: sluice}}
 kfp:
   enabled: false   # Its CRDs are cluster-wide. Teams train with `sluice train --pods` instead.

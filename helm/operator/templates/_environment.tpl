@@ -19,6 +19,10 @@
 - name: SLUICE_GATEWAY_IPV6
   value: "true"
 {{- end }}
+{{- with (.Values.global).mlflowWorkspace }}
+- name: MLFLOW_WORKSPACE
+  value: {{ quote . }}
+{{- end }}
 {{- if .Values.gateway.requireAccess }}
 - name: SLUICE_REQUIRE_ACCESS
   value: "true"

@@ -16,13 +16,9 @@ app.kubernetes.io/component: gateway
 {{- if not (and .Values.gateway.install (include "seldon.gatewayEnforces" .)) }}
 
 WARNING: no gateway enforces spec.access, spec.fallback or spec.outputs. See docs/operations/gateway.md.
-{{- else if not (or .Values.networkPolicy.enabled (include "sluice.hasSeldon" .)) }}
-
-WARNING: any Pod can bypass the gateway and call a model server without a token.
-To prevent this, set networkPolicy.enabled in the seldon chart. See docs/operations/gateway.md.
 {{- else if not .Values.networkPolicy.enabled }}
 
-WARNING: {{ eq .Values.runtime.serviceType "ClusterIP" | ternary "any Pod" "clients outside the cluster" }} can bypass the gateway and call seldon-mesh without a token.
+WARNING: any client that can reach a model server can bypass the gateway, and needs no token.
 To prevent this, set networkPolicy.enabled in the seldon chart. See docs/operations/gateway.md.
 {{- end }}
 {{- end }}

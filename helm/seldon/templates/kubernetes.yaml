@@ -64,6 +64,9 @@ template:
           {{- end }}
           {{- if and .mlflowUrl (eq $kind "server") }}
           - {name: MLFLOW_TRACKING_URI, value: {{ tpl .mlflowUrl $ | quote }}}
+          {{- with $.Values.global.mlflowWorkspace }}
+          - {name: MLFLOW_WORKSPACE, value: {{ quote . }}}
+          {{- end }}
           {{- with $secret := tpl .mlflowSecret $ }}
           {{- range list "TOKEN" "USERNAME" "PASSWORD" }}
           - name: MLFLOW_TRACKING_{{ . }}

@@ -1,7 +1,48 @@
 {{- if and .Values.networkPolicy.enabled (include "sluice.hasSeldon" $) }}
-{{- if not .Values.gateway.install }}
-{{- fail "seldon: networkPolicy.enabled allows access to the models only through the gateway, which is not installed; set gateway.install to true" }}
+{{- if not (or .Values.networkPolicy.callers (and .Values.gateway.install (eq .Values.runtime.serviceType "ClusterIP"))) }}
+{{- fail "seldon: with this gateway.install or runtime.serviceType, clients call seldon-mesh, but only the gateway may; move them to the gateway, or list them in networkPolicy.callers" }}
 {{- end }}
+{{- /* Source of the labels and ports: operator/config/seldonconfigs/default.yaml of Seldon Core 2.6.0 and 2.10.2. */}}
+{{- $kafkaGateways := dict "podSelector" (dict "matchExpressions" (list (dict "key" "app.kubernetes.io/name" "operator" "In" "values" (list "seldon-modelgateway" "seldon-pipelinegateway")))) }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "sluice.fullname" . }}-scheduler
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "sluice.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: seldon-scheduler}
+  policyTypes: [Ingress]
+  ingress:
+    # Routes.
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: seldon-envoy}
+      ports: [{port: 9002}]
+    # The API that loads models, without and with TLS.
+    - from:
+        - namespaceSelector:
+            matchExpressions:
+              - key: kubernetes.io/metadata.name
+                operator: In
+                values: {{ prepend .Values.networkPolicy.controllerNamespaces .Release.Namespace | uniq | toJson }}
+          podSelector:
+            matchExpressions:
+              - {key: control-plane, operator: In, values: [controller-manager, v2-controller-manager]}
+        - {{ toJson $kafkaGateways }}
+      ports: [{port: 9004}, {port: 9044}]
+    # The API from which agents get their models.
+    - from:
+        - podSelector:
+            matchExpressions:
+              - {key: seldon-server-name, operator: Exists}
+      ports: [{port: 9005}, {port: 9055}]
+    - from:
+        - podSelector:
+            matchLabels: {app.kubernetes.io/name: seldon-dataflow-engine}
+      ports: [{port: 9008}]
+---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -19,6 +60,7 @@ spec:
         # Stream processes send their micro-batches to one revision at a time.
         - podSelector:
             matchLabels: {app.kubernetes.io/name: sluice-streams}
+        - {{ toJson $kafkaGateways }}
         {{- with .Values.networkPolicy.callers }}
         {{- toYaml . | nindent 8 }}
         {{- end }}

@@ -61,6 +61,7 @@
   "AWS_DEFAULT_REGION" (dig "artifacts" "region" "us-east-1" .Values.mlflow)
   "MLFLOW_HTTP_REQUEST_MAX_RETRIES" "1"
   "MLFLOW_HTTP_REQUEST_TIMEOUT" "10"
+  "MLFLOW_WORKSPACE" .Values.global.mlflowWorkspace
   "OMP_NUM_THREADS" "1"
 }}
 {{- if .Values.console.impersonation.enabled }}

@@ -15,6 +15,9 @@ data:
   {{- else }}
   MLFLOW_TRACKING_URI: {{ $mlflow }}
   {{- end }}
+  {{- with .Values.global.mlflowWorkspace }}
+  MLFLOW_WORKSPACE: {{ quote . }}
+  {{- end }}
   {{- with tpl (dig "artifacts" "endpoint" "" .Values.mlflow) . }}
   MLFLOW_S3_ENDPOINT_URL: {{ . }}
   AWS_ENDPOINT_URL: {{ . }}

@@ -7,7 +7,7 @@ spec:
   podSelector:
     matchExpressions:
       - {key: app.kubernetes.io/component, operator: NotIn, values: [gateway]}
-      - {key: app.kubernetes.io/name, operator: NotIn, values: [seldon-envoy, sluice-model-server]}
+      - {key: app.kubernetes.io/name, operator: NotIn, values: [seldon-envoy, seldon-scheduler, sluice-model-server]}
       - {key: seldon-server-name, operator: DoesNotExist}
   policyTypes: [Ingress]
   ingress:

@@ -24,7 +24,7 @@ MLFLOW_SECRETS: Final = (
     "MLFLOW_TRACKING_PASSWORD",
     "MLFLOW_TRACKING_TOKEN",
 )
-MLFLOW_ADDRESSES: Final = (TRACKING_URI, REGISTRY_URI, "MLFLOW_S3_ENDPOINT_URL")
+MLFLOW_ADDRESSES: Final = (TRACKING_URI, REGISTRY_URI, "MLFLOW_WORKSPACE", "MLFLOW_S3_ENDPOINT_URL")
 SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "fill", "predict"})
 """Steps that read sources."""
 ENGINE_STEPS: Final = frozenset({"validate", "split"})

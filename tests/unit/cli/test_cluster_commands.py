@@ -896,11 +896,13 @@ def test_a_separate_registry_is_opened_with_its_tracking_server(cluster):
     for one in objects:
         if (one["kind"], one["metadata"]["name"]) == ("ConfigMap", "sluice-pipeline"):
             one["data"] = {"MLFLOW_TRACKING_URI": runs, "MLFLOW_REGISTRY_URI": models}
+            one["data"]["MLFLOW_WORKSPACE"] = "risk"
     cluster.api.reset()
     cluster.install(objects)
     before = dict(os.environ)
     with connect(Target(kubeconfig=cluster.api.write_kubeconfig(), namespace=NAMESPACE)) as opened:
         assert find_addresses(opened.open_registry()) == Addresses(tracking=runs, registry=models)
+        assert os.environ["MLFLOW_WORKSPACE"] == "risk"
     assert dict(os.environ) == before
 
 

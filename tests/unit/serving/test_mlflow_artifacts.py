@@ -15,6 +15,8 @@ pytestmark = pytest.mark.slow
 FILES = {MANIFEST: b"{}", "code/team/ü b+c.py": b"x", "empty": b"", "model.pkl.gz": b"12345678"}
 SOURCE = "mlflow-artifacts:/0/models/m-1/artifacts"
 VERSION = Revision(name="churn-00000000", uri="models:/churn/1")
+WORKSPACES = []
+"""The workspace that each request has named."""
 
 
 @pytest.fixture(scope="module")
@@ -28,6 +30,7 @@ def url(tmp_path_factory):
 
     def proxy(environ, respond):
         token = environ.get("HTTP_AUTHORIZATION")
+        WORKSPACES.append(environ.pop("HTTP_X_MLFLOW_WORKSPACE", None))
         if token not in {"Bearer valid", "Bearer cut"}:
             respond("401 Unauthorized", [])
             return [b"token expired"]
@@ -62,6 +65,14 @@ def test_a_registered_version_is_downloaded_through_mlflow(resolver, tmp_path):
     download_package(resolver.resolve(VERSION), package := tmp_path / "package", {})
     files = (one for one in package.rglob("*") if one.is_file())
     assert {str(one.relative_to(package)): one.read_bytes() for one in files} == FILES
+
+
+@pytest.mark.parametrize(("variable", "header"), [("risk\n", "risk"), ("", None)])
+def test_each_request_names_the_workspace(resolver, tmp_path, monkeypatch, variable, header):
+    monkeypatch.setenv("MLFLOW_WORKSPACE", variable)
+    WORKSPACES.clear()
+    download_package(resolver.resolve(VERSION), tmp_path / "package", {})
+    assert set(WORKSPACES) == {header}
 
 
 def test_the_operator_reads_a_renewed_token(url, tmp_path):

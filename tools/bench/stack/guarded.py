@@ -199,9 +199,10 @@ def check_network_policy(stack: Stack) -> Claims:
     idle = Container(image=f"sluice-operator:{version()}", command=("sleep", "600"))
     stranger = Pod(namespace=NAMESPACE, name="stranger", main=idle)
     stranger.start()
+    install_stack(stack, "seldon.networkPolicy.enabled=false").close()
     eventually(lambda: stranger.phase() == "Running" and gateway in find_open(), every=1.0)
     before = find_open()
-    install_stack(stack, "seldon.networkPolicy.enabled=true").close()
+    install_stack(stack).close()
     after = find_open()
     kubectl("delete", "pod,configmap", stranger.name, "-n", NAMESPACE, "--wait=false")
     claim = (

@@ -167,13 +167,12 @@ class MlflowRegistry:
 
     def _send(self, method: str, path: str, **fields: Any) -> Any:
         query, body = (fields, None) if method == "GET" else (None, fields)
+        headers = self._authorize()
+        if workspace := os.environ.get("MLFLOW_WORKSPACE", "").strip():
+            headers[b"x-mlflow-workspace"] = workspace.encode()
         try:
             answer = self._client.request(
-                method,
-                f"{self._url}{API}/{path}",
-                params=query,
-                json=body,
-                headers=self._authorize(),
+                method, f"{self._url}{API}/{path}", params=query, json=body, headers=headers
             )
         except httpx.HTTPError as cause:
             raise RegistryError(

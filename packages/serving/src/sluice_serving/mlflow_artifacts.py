@@ -28,10 +28,13 @@ def copy_artifacts(uri: str, folder: Path) -> None:
         raise ValueError(f"the configured MLflow server is {url}")
     token = os.environ.get("MLFLOW_TRACKING_TOKEN", "").strip()
     user, password = (os.environ.get(f"MLFLOW_TRACKING_{one}") for one in ("USERNAME", "PASSWORD"))
+    headers = {"authorization": f"Bearer {token}"} if token else {}
+    if workspace := os.environ.get("MLFLOW_WORKSPACE", "").strip():
+        headers["x-mlflow-workspace"] = workspace
     try:
         with httpx.Client(
             auth=(user, password) if user and password else None,
-            headers={"authorization": f"Bearer {token}"} if token else {},
+            headers=headers,
             timeout=_TIMEOUT,
             proxy=find_proxy(url, os.environ),
             verify=load_authorities(os.environ),

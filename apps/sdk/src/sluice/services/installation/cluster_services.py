@@ -224,6 +224,8 @@ class ClusterServices:
             with suppress(ForbiddenError):  # most registries need no login
                 stored = self._read_secret(PIPELINE, "MLFLOW_TRACKING_TOKEN")
                 self._set_variables({key: stored[key] for key in _REGISTRY_LOGINS if key in stored})
+        if workspace := self.addresses.get("MLFLOW_WORKSPACE"):
+            self._set_variables({"MLFLOW_WORKSPACE": workspace})
         url = url or f"http://{name}:5000"
         if (separate := self.addresses.get("MLFLOW_REGISTRY_URI") or url) == url:
             return self.open_url(url, local_port)
