@@ -12,8 +12,10 @@ from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.postgres.store import PostgresLedger
-from sluice_ledger.records import MaturityQuery, PairQuery
+from sluice_ledger.queries import PairLogQuery
+from sluice_ledger.records import MaturityQuery, PairQuery, Target
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, happened, queued, served, truth
 from support.ledger.world import Hands, new_database
 
@@ -60,6 +62,51 @@ def test_an_erasure_deletes_every_record_of_a_subject_and_keeps_the_counts(ledge
     assert (ANN in erasures, BOB in erasures, len(erasures)) == (True, False, 2)
     again = ledger.erase_subjects([ANN])
     assert (again.counts, again.found, again.listed) == ({}, (), (0,))
+
+
+@pytest.mark.parametrize("by_name", [True, False], ids=["by name", "from a list"])
+def test_an_id_is_masked_in_the_inputs_of_other_people(ledger, by_name):
+    kept = [f"jo.{ANN}", "Łódź", None]
+    columns = {"note": [f'"Ask"\n{ANN.title()}.', *kept], "size": [123456789, 2, 3, 4]}
+    columns[ANN] = [1, 2, 3, 4]
+    record_inputs(ledger, "churn", columns, ids="abcd")
+    ledger.append_reviews([queued("a", inputs=f'{{"note": "cc {ANN}", "size": 123456789}}')])
+    subjects = [ANN, "123456789"]
+
+    ledger.erase_subjects(subjects, dry_run=True)
+    assert ANN in ledger.read_reviews("churn", 0, labelled=False).rows[0].inputs
+    if by_name:
+        report = ledger.erase_subjects(subjects)
+    else:
+        report = ledger.apply_erasures(ErasureList.of(subjects))
+
+    mask = "*" * len(ANN)
+    (block,) = ledger.read_inputs("churn", 0).blocks
+    assert block.columns == columns | {"note": [f'"Ask"\n{mask}.', *kept]}
+    (row,) = ledger.read_reviews("churn", 0, labelled=False).rows
+    assert row.inputs == f'{{"note": "cc {mask}", "size": 123456789}}'
+    assert report.counts["masked_texts"] == 2
+
+
+def test_a_label_that_only_an_erased_subject_had_leaves_the_pair_log(ledger):
+    both, classes = (STABLE, CANDIDATE), ("stays", "leaves")
+    ledger.declare_targets(Target(deployment="churn", revision=by, classes=classes) for by in both)
+    labels = {"a": (ANN, "moved to Ulm"), "b": (ANN, "paused"), "c": (BOB, "paused")}
+    labels |= {"d": (ANN, "leaves"), "e": (ANN, "has a new job")}
+    for request, (user, label) in labels.items():
+        ledger.append_predictions(
+            answered(request, by, "stays", subject=digest_user(user)) for by in both
+        )
+        ledger.append_labels([truth(request, label)])
+    ledger.append_labels([truth("e", "stays", at=3000.0, correction=True)])
+    before = ledger.paired_outcomes("churn", *both, 0)
+
+    ledger.erase_subjects([ANN])
+
+    pairs = {"deployment": "churn", "stable": STABLE, "candidate": CANDIDATE}
+    page = ledger.query(PairLogQuery(**pairs, cursor=0, since=0))
+    assert {*page.labels, *page.previous_labels} == {None, "(erased)", "paused", *classes}
+    assert ledger.paired_outcomes("churn", *both, 0) == before
 
 
 def test_late_records_are_discarded_until_the_subject_is_allowed_again(ledger):

@@ -69,6 +69,18 @@ def test_a_candidate_is_reported_without_an_incident_and_without_personal_values
 
 
 @pytest.mark.integration
+def test_an_erasure_removes_the_examples_of_a_running_monitor(model):
+    model.log(wrong=20)
+    assert model.check().examples
+    model.ledger.erase_subjects([str(SECRET + 9)])
+    assert (model.check().examples, model.check().wrong) == ((), 0.2)
+    model.log()
+    model.check()
+    model.monitors = [model.start_monitor()]
+    assert model.check().examples == ()
+
+
+@pytest.mark.integration
 def test_rows_wait_for_an_unreadable_source_whose_cells_are_not_quoted(model):
     model.log(wrong=20, personal=("customer",))
     model.view.spec = SPEC.model_copy(update={"types": SPEC.types | {"customer_id": "string"}})

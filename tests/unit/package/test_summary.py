@@ -67,3 +67,23 @@ def test_new_categories_are_named_unless_they_are_personal():
     hidden = build_reference("string", ["a", "a"], personal=True, categories=["a", "b"])
     assert count(named, ["a", "b"]).new_categories == {"x": {"b": 1}}
     assert count(hidden, ["a", "b"]).new_categories == {}
+
+
+@pytest.mark.parametrize(
+    ("users", "subjects", "is_named"),
+    [
+        ("abcde", "-----", True),
+        ("-----", "abcde", True),
+        ("-----", "-----", True),
+        ("abcda", "-----", False),
+        ("a----", "-----", False),
+        ("aaaaa", "abcde", False),
+        ("abcde", "aaaaa", False),
+    ],
+)
+def test_a_new_category_is_not_named_if_few_people_sent_it(users, subjects, is_named):
+    people = [[None if one == "-" else one for one in f"{ids}vwxyz"] for ids in (users, subjects)]
+    rows, reference = {"x": np.array(["b"] * 5 + ["a"] * 5)}, build_reference("string", ["a", "a"])
+    summary = summarize(reference, rows, np.zeros(10), people=people)
+    assert summary.new_categories == ({"x": {"b": 5}} if is_named else {})
+    assert summary.inputs["x"][NEW] == 5

@@ -58,8 +58,8 @@ class DriftState(BaseModel):
     model_config = ConfigDict(frozen=True)
 
     columns: Columns = Field(default_factory=dict)
-    new_categories: dict[str, dict[str, int]] = Field(default_factory=dict)
-    """The latest examples, by column."""
+    shared_categories: dict[str, dict[str, int]] = Field(default_factory=dict)
+    """The latest examples of new categories that many people sent, by column."""
     refused_columns: dict[str, int] = Field(default_factory=dict)
     """Rejections by column, from the latest window that had any."""
 
@@ -159,7 +159,7 @@ class DriftChecker:
             columns[Part.INPUTS] = _share_cycles(columns[Part.INPUTS])
         return DriftState(
             columns=columns,
-            new_categories=state.new_categories | summary.new_categories,
+            shared_categories=state.shared_categories | summary.new_categories,
             refused_columns=summary.refused_columns or state.refused_columns,
         )
 
@@ -207,7 +207,7 @@ class DriftChecker:
         is_input, known = part is Part.INPUTS, self._reference.importances
         is_ignored = is_input and name in self._spec.ignore_columns
         importance = known.get(name, 1 / len(self._tests[part]))
-        examples = state.new_categories.get(name, {}) if is_input else {}
+        examples = state.shared_categories.get(name, {}) if is_input else {}
         if not is_input and name == CONFIDENCE and isinstance(bins, NumberBins):
             # The sketch rounds the last edge up, but no probability exceeds 1.
             bins = bins.model_copy(update={"edges": tuple(min(edge, 1) for edge in bins.edges)})

@@ -12,6 +12,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from sluice_ledger.batch import digest_user, join_subjects
+from sluice_ledger.input_table import list_subjects
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
     MAX_WAITING_REVIEWS,
@@ -28,7 +29,7 @@ from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
 from sluice_package.segments import SegmentColumn, read_segments
 from sluice_package.subjects import SubjectColumn, find_subject_column, spell_subject
-from sluice_package.summary import Summary
+from sluice_package.summary import Summary, summarize
 
 from sluice_components.environment import digest_json
 from sluice_components.predict.answers import Answers, BatchModel
@@ -135,7 +136,7 @@ class BatchRecorder:
         Raises:
             LedgerError: A write failed.
         """
-        choice, done = self._choice, 0
+        choice, done, shared = self._choice, 0, Summary()
         with locations.open_ledger(choice.namespace) as ledger:
             self._declare(ledger)
             selector = self._read_policy(ledger)
@@ -149,9 +150,12 @@ class BatchRecorder:
                 if selector is not None:
                     inputs = pa.Table.from_struct_array(part[_INPUTS]).to_pandas()
                     ledger.append_reviews(self._select_reviews(selector, inputs, predictions))
+                if summary.new_categories:
+                    shared = shared.merge(self._summarize_shared(part, predictions))
                 done += len(part)
                 on_rows(done)
             self.warnings = recorder.finish()
+            summary = summary.model_copy(update={"new_categories": shared.new_categories})
             record = SummaryRecord(
                 summary_id=f"batch-{self._id}",
                 deployment=choice.deployment,
@@ -159,6 +163,17 @@ class BatchRecorder:
                 body=summary.model_dump_json(),
             )
             ledger.append_summaries([record])
+
+    def _summarize_shared(self, part: pa.RecordBatch, predictions: list[Prediction]) -> Summary:
+        """Summarize rows again, without the new categories that few subjects have."""
+        people = list_subjects((), [one.row_subject for one in predictions], ())
+        if (views := self._model.package.views) and _EXTRAS in part.schema.names:
+            extras = pa.Table.from_struct_array(part[_EXTRAS])
+            keys = {key.name for key in views.keys}.intersection(extras.column_names)
+            people += (extras[name].to_pylist() for name in keys)
+        inputs = pa.Table.from_struct_array(part[_INPUTS]).to_pandas()
+        predicted = part[PREDICTION].to_numpy(zero_copy_only=False)
+        return summarize(self._model.reference, inputs, predicted, people=people)
 
     def _build_key(self, kind: DocumentKind) -> DocumentKey:
         return DocumentKey(

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final
 from unicodedata import normalize
 from urllib.parse import quote
@@ -17,6 +17,7 @@ _MENTION = rf"(?:(?<![a-z0-9])|{_AFTER_ESCAPE})", r"(?![a-z0-9])"
 _NUMBER = r"(?<!\d)(?<!\d\.)0*", r"(?!\d|\.0*[1-9])"
 _WHOLE = rf"(?:(?<!\w)(?<!\w[-.@+])|{_AFTER_ESCAPE})", r"(?![-.@+]?\w)"
 """Unlike a mention, a whole ID is not part of a longer one, such as `jo.ann@example.com`."""
+_ID = re.compile(r"\w(?:[-.@+]?\w)*")
 
 
 def is_distinctive(subject: str) -> bool:
@@ -32,6 +33,17 @@ def list_encodings(text: str) -> set[str]:
     for _ in range(2):  # JSON within JSON
         forms = forms | {json.dumps(f, ensure_ascii=a)[1:-1] for f in forms for a in (True, False)}
     return forms | {f for one in plain for f in (quote(one, errors="replace"), ascii(one)[1:-1])}
+
+
+def mask_listed(is_subject: Callable[[str], bool], text: str) -> str:
+    """Mask each whole, distinctive ID, given only a test such as the erasure list."""
+
+    def mask(found: re.Match[str]) -> str:
+        word = found[0]
+        is_listed = is_distinctive(word) and any(map(is_subject, {word, word.lower()}))
+        return MASK * len(word) if is_listed else word
+
+    return _ID.sub(mask, text)
 
 
 class Mentions:

@@ -3,9 +3,10 @@
 
 from abc import ABC, abstractmethod
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
-from dataclasses import fields
+from dataclasses import fields, replace
+from functools import partial
 from itertools import islice
 from typing import Any, ClassVar, TypeVar
 
@@ -19,9 +20,11 @@ from sluice_ledger.erasure import (
     name_key,
 )
 from sluice_ledger.errors import LedgerError, StoreError
+from sluice_ledger.mentions import Mentions, is_distinctive, mask_listed
 from sluice_ledger.snapshot import Execute
 from sluice_ledger.subject_index import ALL_SERVED, SubjectIndex
 from sluice_ledger.subject_keys import add_key, load_keys
+from sluice_ledger.traces import Change, Traces
 
 _LIST = "SELECT fingerprint, subject FROM erased_subject"
 _ADD = """
@@ -51,6 +54,7 @@ class SqlErasure(ABC):
     """Whether the versions with unkeyed digests linked them to requests."""
     _LINKS: ClassVar[Collection[str]]
     """The tables of `SubjectDialect.links`."""
+    _FRAGMENTS: ClassVar[Mapping[str, str]]
     _name: str
     _secrets: Sequence[str] = ()
 
@@ -77,7 +81,11 @@ class SqlErasure(ABC):
                 lost_keys=part.lost_keys,
                 unlinked=total.unlinked + part.unlinked,
             )
-        return total
+        if dry_run:
+            return total
+        named = [one for one in subjects if is_distinctive(one)]
+        masked = self._erase_traces(Mentions(named).mask if named else None)
+        return replace(total, counts=dict(Counter(total.counts) + masked))
 
     def read_erasures(self) -> ErasureList:
         """See `ErasureStore.read_erasures`."""
@@ -101,6 +109,7 @@ class SqlErasure(ABC):
                     counts += _erase_stored(index, set(part))[0]
         if erasures:  # not only the new subjects, because an earlier call may have ended here
             counts += self._erase_unkeyed(erasures)
+            counts += self._erase_traces(partial(mask_listed, erasures.__contains__))
         return ErasureReport(counts=dict(+counts))
 
     def allow_subjects(self, subjects: Sequence[str]) -> ErasureReport:
@@ -109,6 +118,12 @@ class SqlErasure(ABC):
             stored = [_list_stored(index, one) for one in subjects]
             gone = {digest for (digest,) in index.run(_REMOVE, set().union(*stored))}
         return ErasureReport(listed=_find_positions(stored, gone))
+
+    def _erase_traces(self, mask: Change | None) -> Counter[str]:
+        traces = Traces(self._begin_read, self._begin_subjects, self._FRAGMENTS)
+        traces.replace_labels()
+        traces.drop_skew_examples()
+        return Counter(masked_texts=traces.mask_inputs(mask) if mask else 0)
 
     def _erase_unkeyed(self, erasures: ErasureList) -> Counter[str]:
         """Delete the records with unkeyed digests. Finding them needs a scan, but no lock."""

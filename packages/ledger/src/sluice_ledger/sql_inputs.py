@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import asdict, replace
 from itertools import chain
-from typing import ClassVar, Final
+from typing import Final
 
 from pydantic_core import from_json
 
@@ -84,7 +84,6 @@ Labels = Mapping[Key, Sequence[str]]
 class SqlInputs(NamespacedStore, SqlErasure):
     """An `InputStore`, given transactions."""
 
-    _FRAGMENTS: ClassVar[Mapping[str, str]]
     _clock: Callable[[], float]
 
     def set_recording(self, deployment: str, policy: RecordingPolicy | None) -> None:

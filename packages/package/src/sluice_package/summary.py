@@ -1,8 +1,8 @@
 """A model's inputs and predictions over a period, counted in the bins of its reference."""
 
 from collections import Counter
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final, TypeAlias
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
@@ -18,7 +18,11 @@ if TYPE_CHECKING:
 CONFIDENCE_BINS: Final = 50
 MAX_NEW_CATEGORIES: Final = 5
 MAX_CATEGORY_LENGTH: Final = 64
+MIN_SENDERS: Final = 5
+"""A new category that fewer people sent is not named, because no erasure could find the name."""
 BinCounts: TypeAlias = dict[str, tuple[int, ...]]
+People: TypeAlias = Sequence[Sequence[Any]]
+"""Columns that identify whom each row is about, such as its user. None identifies no one."""
 
 
 class Summary(BaseModel):
@@ -76,6 +80,7 @@ def summarize(
     predictions: Values,
     confidences: "Values | None" = None,
     period: tuple[float, float] = (0, 0),
+    people: People = (),
 ) -> Summary:
     """Summarize the rows that a model has predicted.
 
@@ -85,9 +90,15 @@ def summarize(
         predictions: Classes or numbers, one for each row.
         confidences: Probabilities of the predicted classes.
         period: Arrival times of the first and the last row.
+        people: See `People`. A summary that is stored needs them.
     """
     counted = {name: _count(bins, inputs[name]) for name, bins in reference.inputs.items()}
     personal = {column.name for column in reference.contract.input.columns if column.personal}
+    shared = {
+        name: _drop_private(new, inputs[name], people)
+        for name, (_, new) in counted.items()
+        if new and name not in personal
+    }
     said = {PREDICTION: predictions, CONFIDENCE: confidences}
     return Summary(
         start=period[0],
@@ -101,11 +112,7 @@ def summarize(
             if (values := said[name]) is not None
         },
         confidences={} if confidences is None else count_confidences(predictions, confidences),
-        new_categories={
-            name: _pick_examples(new)
-            for name, (_, new) in counted.items()
-            if new and name not in personal
-        },
+        new_categories={name: _pick_examples(new) for name, new in shared.items() if new},
     )
 
 
@@ -124,6 +131,17 @@ def _count(bins: Bins, values: Values) -> tuple[tuple[int, ...], Counter[str]]:
         return tuple(bins.count(values).tolist()), Counter()
     counts, new = bins.count(values)
     return tuple(counts.tolist()), new
+
+
+def _drop_private(new: Counter[str], values: Values, people: People) -> Counter[str]:
+    """Return the categories that no known person sent, or at least `MIN_SENDERS` of each kind."""
+    private = set[str]()
+    for column in people:
+        (codes, texts), (ids, _) = factorize(values), factorize(np.array(column, object))
+        pairs = np.unique((codes * len(ids) + ids)[(codes >= 0) & (ids >= 0)])
+        sent, senders = np.unique(pairs // len(ids), return_counts=True)
+        private.update(format_category(texts[code]) for code in sent[senders < MIN_SENDERS])
+    return Counter({name: count for name, count in new.items() if name not in private})
 
 
 def _pick_examples(new: Counter[str]) -> dict[str, int]:

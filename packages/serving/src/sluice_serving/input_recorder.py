@@ -227,7 +227,7 @@ class InputRecorder:
             types=types,
             withheld=self._layout.withheld,
             body="",
-            subjects=list_subjects(*_list_people(answered, taken), keys) if is_named else (),
+            subjects=list_subjects(*list_people(answered, taken), keys) if is_named else (),
         )
         return InputTable(header, {name: _to_cells(every[name][taken]) for name in types}, _encode)
 
@@ -255,7 +255,7 @@ def _sample(
     return requests, np.array(positions, np.intp) if rate < 1 else slice(None)
 
 
-def _list_people(
+def list_people(
     answered: Sequence[AnsweredRequest], taken: Array | slice
 ) -> tuple[list[Any], list[Any]]:
     """Return the user and the subject of each sampled row."""

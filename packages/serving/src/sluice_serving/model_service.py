@@ -289,7 +289,7 @@ class ModelService:
         if (traffic := self._select_traffic(identity)) is not None:
             traffic.record(answered, rows.columns, rows.features, rows.extras)
         elif mirrored and self.traffic:
-            self.traffic.record_mirrored(answered, rows.columns)
+            self.traffic.record_mirrored(answered, rows.columns, rows.features)
         if rows.features and self.traffic and self.traffic.features:
             self.traffic.features.record(answered, rows.features)
 

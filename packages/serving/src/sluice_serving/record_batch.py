@@ -210,7 +210,7 @@ def record_traffic(service: ModelService, batch: RecordBatch, scored: ScoredBatc
             "", mirrored, predicted.answer, now, records=records, row_subjects=predicted.subjects
         )
         if mirrored:
-            traffic.record_mirrored(answered, predicted.columns)
+            traffic.record_mirrored(answered, predicted.columns, predicted.features)
         else:
             traffic.record(answered, predicted.columns, predicted.features, predicted.extras)
         if predicted.features and traffic.features:

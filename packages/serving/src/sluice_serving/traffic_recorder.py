@@ -109,15 +109,17 @@ class TrafficRecorder:
             if self._closing.is_set() or self._batch.values > MAX_WAITING_VALUES:
                 self._metrics.dropped.inc(len(answered.answer.predictions))
             else:
-                self._batch.add_answered(answered, columns)
+                self._batch.add_answered(answered, columns, features)
                 if self._batch.rows >= PORTION_ROWS:
                     self._wake.set()
 
-    def record_mirrored(self, answered: AnsweredRequest, columns: Columns) -> None:
+    def record_mirrored(
+        self, answered: AnsweredRequest, columns: Columns, features: ServedFeatures | None = None
+    ) -> None:
         """Add a mirrored request, unless this interval's sample of them is already large."""
         with self._lock:
             if self._mirrored.rows < MIRRORED_ROWS:
-                self._mirrored.add_answered(answered, columns)
+                self._mirrored.add_answered(answered, columns, features)
 
     def record_refusal(self, rows: int, fields: Iterable[str], at: float) -> None:
         """Count a rejected request, ignoring field names that are not in the contract."""

@@ -191,3 +191,17 @@ def test_inputs_that_cannot_be_recorded_only_cause_a_warning(tmp_path, monkeypat
         report = run_batch(tmp_path, ledger=url, model=STABLE)
         assert (report.recorded, ledger.read_recording("loans").dropped) == (True, 2)
     assert "2 rows were not recorded" in report.warnings[0]
+
+
+def test_the_ledger_gets_only_the_new_categories_of_many_subjects(tmp_path):
+    url, contract = sqlite_url(tmp_path / "ledger.db"), LOAN_CONTRACT.model_dump()
+    for column in contract["input"]["columns"]:
+        column["categories"] = None
+    seal_project(tmp_path, contract=Contract.model_validate(contract))
+    rows = (f"{n},5,30,coast,no\n9,5,30,islet,no\n" for n in range(5))
+    (tmp_path / "in.csv").write_text(HEADER + "".join(rows))
+    report = run_batch(tmp_path, ledger=url, model=STABLE, subject="id")
+    with closing(open_ledger(url)) as ledger:
+        (summary,) = map(json.loads, ledger.read_summaries("loans", "loans-1", 0).bodies)
+    assert summary["new_categories"] == {"region": {"coast": 5}}
+    assert "islet" in str(report.warnings)

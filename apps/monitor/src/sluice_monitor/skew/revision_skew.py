@@ -44,6 +44,11 @@ class RevisionSkew:
             except ValidationError:
                 self.report = SkewReport()
 
+    def forget_erased(self) -> None:
+        """Load a report with examples again, because an erasure deletes them from the ledger."""
+        if self.report and any(one.examples for one in self.report.periods):
+            self.load()
+
     def read_waiting(self) -> list[WaitingRow]:
         """Return the oldest rows that have no verdict."""
         rows = list[WaitingRow]()
@@ -69,7 +74,8 @@ class RevisionSkew:
         except ValidationError:
             self._save(report, "the monitor cannot read the revision's views; upgrade the monitor")
             return
-        final = self._drop_early(checked, now)
+        self.forget_erased()
+        report, final = self.report or report, self._drop_early(checked, now)
         period = summarize(final, now)
         lag = report.add(period).assess_lag({})
         doubt = lag.message if lag and lag.reason == PERSISTENT and not lag.is_minor else ""

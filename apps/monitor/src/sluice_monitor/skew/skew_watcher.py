@@ -97,6 +97,8 @@ class SkewWatcher:
                 one.looked_at = poll.uptime
         logging_ones = [one.skew for one in self._revisions.values() if one.skew.report is not None]
         is_running = self._thread is not None and self._thread.is_alive()
+        for skew in () if is_running else logging_ones:
+            skew.forget_erased()
         is_due = poll.uptime - self._started_at >= (1 + PAUSE_FACTOR) * self._duration
         if logging_ones and is_due and not is_running:
             self._started_at = poll.uptime

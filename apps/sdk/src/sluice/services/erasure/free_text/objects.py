@@ -4,13 +4,14 @@ In a cluster, a reason is immutable and only controllers write a status. A rollo
 changed, because the digests that `sluice rollout replay` checks cover the reasons.
 """
 
+import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 from sluice_core.signing.errors import SigningError
 from sluice_core.signing.stage import parse_statement
-from sluice_kube.errors import ForbiddenError, KindNotInstalledError
+from sluice_kube.errors import ConflictError, ForbiddenError, KindNotInstalledError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
     EVENT,
@@ -28,6 +29,7 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
+from sluice_ledger.traces import drop_examples
 from sluice_operator.controller.journal import JournalError, decompress
 from sluice_operator.kube.folder import FolderApiServer
 
@@ -61,7 +63,8 @@ def erase_objects(search: TextSearch, erasure: Erasure) -> Removal | None:
     for kind, bodies in _list_objects(api, namespaces, gaps):
         if isinstance(api, FolderApiServer):
             search.files.update(api.path(kind, _identify(one)).resolve() for one in bodies)
-        for body in (one for one in bodies if search.test(_unpack(one))):
+        current = (_drop_skew_examples(erasure, api, kind, one) for one in bodies)
+        for body in (one for one in current if search.test(_unpack(one))):
             is_editable = isinstance(api, FolderApiServer) and _is_editable(kind, body, bodies)
             left = _mask(search, api, kind, body) if is_editable else body
             masked += left != body
@@ -88,6 +91,17 @@ def _list_objects(
                 f"you may not list {', '.join(denied)} in {namespace or 'the cluster'}, so they"
                 " were not searched; have a user with that permission repeat the erasure"
             )
+
+
+def _drop_skew_examples(erasure: Erasure, api: KubernetesApi, kind: Kind, body: Object) -> Object:
+    """Follow the ledger, which has deleted them. In a cluster, the monitor's next pass does so."""
+    if kind != MODEL_MONITOR:
+        return body
+    rest: Object = json.loads(json.dumps(body), object_hook=drop_examples)
+    if rest != body and isinstance(api, FolderApiServer) and not erasure.dry_run:
+        with suppress(ConflictError):  # a running monitor has just written the status
+            api.replace_status(kind, rest)
+    return rest
 
 
 def _unpack(body: Object) -> list[Any]:
