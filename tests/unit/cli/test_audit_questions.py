@@ -21,6 +21,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import NAMESPACE
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
+from support.ledger.audit import build_event
 from support.ledger.releases import build_releases
 from support.local.audited import AuditedLaptop
 from support.local.audited_site import Site, approve, build_site, continue_at, copy_site
@@ -281,6 +282,43 @@ def test_a_dossier_marks_its_gaps_and_verifies_offline(site):
     command = json.loads((site.folder / "out/dossier.json").read_text())["record"]["command"]
     offline = sluice(site.folder / "out", *shlex.split(command)[1:])
     assert (offline.returncode, "Warning" in offline.stdout) == (0, False)
+
+
+def test_a_dossier_has_only_hashes_of_other_deployments_and_verifies_offline(site):
+    secret = {"actor": "zq-person", "digest": "sha256:zq", "data": {"reason": "zq-plan"}}
+    others = [
+        build_event(1, **secret, namespace=NAMESPACE, deployment="zq-pricing"),
+        build_event(2, **secret, namespace="zq-team", deployment=NAME, kind=AuditKind.RECORD),
+        build_event(3, **secret, namespace="zq-team", deployment="", kind=AuditKind.POLICY),
+        build_event(4, **secret, namespace=NAMESPACE, deployment="", kind=AuditKind.REGISTRATION),
+    ]
+    client = Client(home=site.folder / ".sluice")
+    with SqliteLedger(site.folder / ".sluice/ledger.db") as ledger:
+        ledger.append_audit(others)
+    entries = client.audit_entries()
+    own = next(one.sequence for one in entries if one.kind == AuditKind.APPROVAL)
+    other = next(one.sequence for one in entries if one.deployment == "zq-pricing")
+    client.redact_audit_log([own], reason="Personal")
+    client.redact_audit_log([other], reason="zq-complaint")
+
+    assert ask(site.folder, "export", NAME, "--to", "out")["verified"]
+
+    out = site.folder / "out"
+    assert [one.name for one in out.iterdir() if "zq-" in one.read_text()] == []
+    log = (out / "audit-log.jsonl").read_text()
+    shown = {one.get("sequence") for one in map(json.loads, log.splitlines()) if "body" in one}
+    cited = (one for one in entries if one.deployment == NAME or one.kind == "training")
+    assert shown >= {one.sequence for one in cited if one.namespace != "zq-team"}
+    words = shlex.split(json.loads((out / "dossier.json").read_text())["record"]["command"])[1:]
+    done = sluice(out, *words)
+    assert (done.returncode, "only the hashes of 5 entries" in done.stdout) == (0, True)
+    for changed in (
+        re.sub(r'(?<="withheld":")\w{8}', "0" * 8, log, count=1),
+        re.sub(r'.*"withheld".*\n', "", log, count=1),
+        log.replace("sluice-audit-log/2", "sluice-audit-log/1"),
+    ):
+        (out / "audit-log.jsonl").write_text(changed)
+        assert sluice(out, *words).returncode == 1
 
 
 def test_a_dossier_has_the_bill_of_materials_of_a_package_that_can_be_read(made, tmp_path):

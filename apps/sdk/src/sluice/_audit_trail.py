@@ -132,7 +132,8 @@ class AuditQuestions(ClientBase):
             to: A new or empty folder.
             model: A `models:/` URI, revision or digest. Defaults to the last stable model.
             timezone: The zone of the page's times, such as `UTC`. Defaults to local time.
-            log: Whether to include the log for offline verification. It has all deployments.
+            log: Whether to include the log for offline verification. It has only hashes of
+                the entries of other deployments.
         """
         from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
         from sluice.services.audit_trail.times import parse_zone

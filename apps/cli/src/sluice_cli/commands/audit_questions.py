@@ -223,7 +223,7 @@ def export(  # noqa: PLR0913 - each is an option of the command
         str, typer.Option("--model", help=_MODEL, show_default="the last stable model")
     ] = "",
     no_log: Annotated[
-        bool, typer.Option("--no-log", help="omit the log, which has all deployments' entries")
+        bool, typer.Option("--no-log", help="omit the log for offline verification")
     ] = False,
     timezone: ZoneOption = None,
     ledger: LedgerOption = None,

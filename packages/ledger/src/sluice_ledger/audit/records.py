@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from hashlib import sha256
-from typing import NamedTuple
+from typing import NamedTuple, Self
 
 from pydantic_core import to_json
 from sluice_base.text import Text
@@ -50,6 +50,17 @@ class AuditRecord(NamedTuple):
     """The leaf hash. It lets verification name a changed entry, rather than a range."""
     salt: str | None
     body: str | None
+
+
+class WithheldRecord(AuditRecord):
+    """An entry of which an exported file has only the position and the leaf hash."""
+
+    __slots__ = ()
+
+    @classmethod
+    def of(cls, sequence: int, leaf: str) -> Self:
+        """Return a record whose other fields are empty."""
+        return cls(sequence, "", "", 0, 0, "", "", "", "", "", leaf, None, None)
 
 
 class EncodedEvent(NamedTuple):

@@ -18,6 +18,7 @@ from sluice_ledger.audit.records import (
     PERMANENT_KINDS,
     AuditRecord,
     LogPage,
+    WithheldRecord,
     decode_record,
     hash_body,
     hash_record,
@@ -59,7 +60,7 @@ class _Verifier:
         self._tree = MerkleTree()
         self._is_broken = False
         """Whether a problem has made all later roots meaningless."""
-        self._next = self._count = self._redacted = self._signed = self._gaps = 0
+        self._next = self._count = self._redacted = self._signed = self._gaps = self._withheld = 0
         self._bodiless: set[int] = set()
         self._keys: list[PublicKey] = []
         self._key_entry = 0
@@ -96,6 +97,12 @@ class _Verifier:
                 f"The log records {self._gaps} {'gap' if self._gaps == 1 else 'gaps'} in which"
                 " events are missing. See `sluice audit log --kind gap`."
             )
+        if self._withheld:
+            self._warnings.append(
+                f"The file has only the hashes of {self._withheld:,}"
+                f" {'entry' if self._withheld == 1 else 'entries'}, as a dossier has for other"
+                " deployments. Only the whole log can show what they are about."
+            )
         for sequence in sorted(self._bodiless)[:MAX_PROBLEMS]:
             message = f"The body of entry {sequence} was deleted without a recorded redaction."
             self._problems.append(_build(ProblemKind.BODY_DELETED, sequence, message))
@@ -117,6 +124,9 @@ class _Verifier:
 
     def _check_record(self, record: AuditRecord) -> bytes:
         """Return the record's leaf hash."""
+        if isinstance(record, WithheldRecord):
+            self._withheld += 1
+            return bytes.fromhex(record.leaf)
         leaf, salt, body = hash_record(record), record.salt, record.body
         if leaf.hex() != record.leaf:
             self._report_change(record, "does not match its hash")

@@ -8,7 +8,7 @@ from typing import Any
 
 from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey
 from sluice_ledger.audit.copies import read_checkpoints
-from sluice_ledger.audit.log_file import export_pages, read_log, write_log
+from sluice_ledger.audit.log_file import Selection, export_pages, read_log, write_log
 from sluice_ledger.audit.records import LogPage
 from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
 from sluice_ledger.audit.verify import verify_log
@@ -110,8 +110,10 @@ def verify_file(file: Path, checkpoints: Sequence[Path], keys: Sequence[str]) ->
     return _verify(read_log(file), _read_files(checkpoints), keys, ())
 
 
-def download_log(target: Target, url: str | None, file: Path) -> int:
-    """Write the whole log to a new file, and return the number of entries.
+def download_log(
+    target: Target, url: str | None, file: Path, select: Selection | None = None
+) -> int:
+    """Write the log to a new file, and return the number of entries. See `write_log`.
 
     Raises:
         LedgerError: The log cannot be read, or the file exists or cannot be written.
@@ -120,18 +122,18 @@ def download_log(target: Target, url: str | None, file: Path) -> int:
         raise LedgerError(f"{file} already exists", hint="choose another name", code="FileExists")
     with open_audit_log(target, url) as ledger:
         try:
-            return _write_atomically(export_pages(ledger), file)
+            return _write_atomically(export_pages(ledger), file, select)
         except OSError as error:
             raise LedgerError(
                 f"{file}: cannot write the audit log: {error.strerror}", code="InvalidAuditLogFile"
             ) from error
 
 
-def _write_atomically(pages: Iterable[LogPage], file: Path) -> int:
+def _write_atomically(pages: Iterable[LogPage], file: Path, select: Selection | None) -> int:
     """Write the file, so that an interrupted download does not look like a truncated log."""
     with TemporaryDirectory(dir=file.parent, prefix=".sluice-") as folder:
         with (partial := Path(folder, file.name)).open("wb") as stream:
-            count = write_log(pages, stream)
+            count = write_log(pages, stream, select)
         partial.rename(file)
     return count
 

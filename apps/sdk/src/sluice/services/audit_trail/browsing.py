@@ -64,7 +64,7 @@ def read_entry_page(source: AuditSource, wanted: EntryFilter, cursor: int = 0) -
 
 
 def archive_dossier(source: AuditSource, name: str) -> bytes:
-    """Return a dossier as a ZIP file. The log spans all namespaces, so a confined one omits it."""
+    """Return a dossier as a ZIP file. A confined source may not read the whole log to copy it."""
     with TemporaryDirectory(prefix="sluice-") as scratch:
         folder = Path(scratch, "dossier")
         options = DossierOptions(name=name, folder=folder, zone=UTC, with_log=not source.namespace)

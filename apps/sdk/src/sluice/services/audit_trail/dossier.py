@@ -16,6 +16,9 @@ from sluice_core.governance.evidence import read_package_files
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_kube.resources import MODEL_ATTESTATION
 from sluice_ledger.audit import AuditKind
+from sluice_ledger.audit.log_file import Selection
+from sluice_ledger.audit.records import AuditRecord
+from sluice_ledger.audit.trainers import ORIGIN_KINDS
 from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
 from sluice_ledger.errors import LedgerError
 from sluice_package.layout import LINEAGE, METRICS
@@ -96,7 +99,7 @@ def export_dossier(source: AuditSource, options: DossierOptions) -> Dossier:
     folder.parent.mkdir(parents=True, exist_ok=True)
     with TemporaryDirectory(dir=folder.parent, prefix=".sluice-") as scratch:
         made = Path(scratch)
-        verification = _copy_log(source, made)
+        verification = _copy_log(source, made, _select_entries(material))
         if not options.with_log:
             for file in list(made.iterdir()):
                 file.unlink()
@@ -222,7 +225,26 @@ def _find_attested(source: AuditSource, digest: str) -> Plain | None:
         return None
 
 
-def _copy_log(source: AuditSource, folder: Path) -> AuditVerification:
+def _select_entries(material: Material) -> Selection:
+    """Select the deployment's entries, its models' origins, and its policies and gaps."""
+    history = material.history
+    own = {one.sequence for one in history.entries}
+    served = (one.data.get("revisions", ()) for one in history.select(AuditKind.TRAFFIC))
+    digests = {one.digest for one in history.entries} | {material.model.digest}
+    digests.update(one.get("digest", "") for some in served for one in some)
+
+    def select(record: AuditRecord) -> bool:
+        is_near = record.namespace == history.namespace
+        if record.deployment:
+            return record.sequence in own or (is_near and record.deployment == history.name)
+        if record.kind in ORIGIN_KINDS:
+            return bool(record.digest) and record.digest in digests
+        return is_near and record.kind in {AuditKind.POLICY, AuditKind.GAP}
+
+    return select
+
+
+def _copy_log(source: AuditSource, folder: Path, select: Selection) -> AuditVerification:
     """Copy the log and its checkpoints, and verify the copies."""
     kept = {} if source.url else choose_installation(source.target).load_checkpoints()
     notes = [one.note for found in kept.values() for one in found]
@@ -233,7 +255,7 @@ def _copy_log(source: AuditSource, folder: Path) -> AuditVerification:
     if notes:
         (folder / CHECKPOINTS).write_text("\n".join(dict.fromkeys(notes)), encoding="utf-8")
     try:
-        download_log(source.target, source.url, folder / LOG)
+        download_log(source.target, source.url, folder / LOG, select)
     except LedgerError as error:
         if error.code != "NamespaceForbidden":
             raise
