@@ -109,6 +109,17 @@ def test_a_pipeline_may_deploy_and_notify_and_nothing_else_of_ours() -> None:
     assert rights([role]) == rights([pipeline_runner_objects()[0]])
 
 
+@pytest.mark.parametrize(
+    ("values", "secrets"),
+    [((), [["sluice-object-store"]]), (('kfp.artifacts.credentials.name=""',), [])],
+)
+def test_a_step_reads_only_its_own_secret_and_changes_no_pod(values, secrets) -> None:
+    rules = named(rendered(profile("kind", *values)), "Role", "pipeline-runner")["rules"]
+    assert [one.get("resourceNames") for one in rules if "secrets" in one["resources"]] == secrets
+    written = {name for one in rules if one["verbs"] != ["get"] for name in one["resources"]}
+    assert written == {"workflowtaskresults"}
+
+
 def test_steps_in_pods_get_their_account_without_kubeflow_too() -> None:
     objects = rendered(profile("kind", "kfp.enabled=false"))
     named(objects, "ServiceAccount", "pipeline-runner")

@@ -2,7 +2,7 @@
        the launcher and Argo's executor call the API server. */ -}}
 {{ include "kfp.storeAccount" (list . "pipeline-runner") }}
 ---
-{{ include "kfp.role" (list . "pipeline-runner" (.Files.Get "files/rules/pipeline-runner.yaml")) }}
+{{ include "kfp.role" (list . "pipeline-runner" (tpl (.Files.Get "files/rules/pipeline-runner.yaml") .)) }}
 {{- if .Values.runner.mayDeploy }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
