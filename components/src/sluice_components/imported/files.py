@@ -14,6 +14,7 @@ import yaml
 from sluice_package.imported.description import Format, Storage
 from sluice_package.layout import CONTRACT, MODEL, SERVER_SETTINGS
 from sluice_package.model_loader import format_exception
+from sluice_package.yaml_loader import load_yaml
 
 from sluice_components.imported.lightgbm_file import check_lightgbm_file
 from sluice_components.imported.request import ModelImportError
@@ -100,7 +101,7 @@ def _describe_folder(folder: Path) -> StoredModel:
             code="MissingModelFile",
         )
     try:
-        document = yaml.safe_load((folder / MODEL).read_bytes())
+        document = load_yaml((folder / MODEL).read_text(encoding="utf-8"))
         stated, flavours = document.get("signature") or {}, document["flavors"]
         signature = tuple(json.loads(stated.get("inputs") or "[]"))
         if "xgboost" in flavours and json.loads(stated.get("params") or "[]"):

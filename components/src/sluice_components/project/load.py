@@ -13,7 +13,7 @@ from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.shared_views import inline_views
 from sluice_components.project.validation import find_conflicts
-from sluice_components.project.yaml_document import Document, find_repeated_keys, read_document
+from sluice_components.project.yaml_document import Document, read_document
 
 _REASON: Final = 8
 """Compressed size of the selection reason for one feature, in characters."""
@@ -41,10 +41,7 @@ def build_project(document: Document, folder: Path) -> Project:
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
         sections["features"], unfit = read_function(sections["features"], folder)
-    problems = [
-        *find_repeated_keys(document.root),
-        *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
-    ]
+    problems = list(shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]))
     if problems:
         problems = _sort_problems(document, problems)
         raise ProjectError(

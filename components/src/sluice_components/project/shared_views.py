@@ -9,12 +9,7 @@ from typing import Any
 from sluice_components.errors import ProjectError
 from sluice_components.problem import Problem
 from sluice_components.project.avro_schemas import is_schema_file
-from sluice_components.project.yaml_document import (
-    Document,
-    find_repeated_keys,
-    parse_document,
-    read_text,
-)
+from sluice_components.project.yaml_document import Document, parse_document, read_text
 
 
 @dataclass(slots=True, kw_only=True)
@@ -70,13 +65,12 @@ def inline_views(values: dict[str, Any], folder: Path) -> InlinedViews:
             document = _read_view(folder, path)
         except ProjectError as error:
             at = ("views", place, "use")
-            inlined.problems.append(Problem(path=at, code=error.code, message=str(error)))
+            code = error.problems[0].code if error.problems else error.code
+            inlined.problems.append(Problem(path=at, code=code, message=str(error)))
             continue
         own = {key: value for key, value in views[place].items() if key != "use"}
         views[place] = _rebase(document.values, path) | own
         inlined.files[place] = document, document.values.keys() - own.keys()
-        repeated = find_repeated_keys(document.root, ("views", place))
-        inlined.problems += [_locate(document, place, problem) for problem in repeated]
     return inlined
 
 

@@ -5,14 +5,12 @@ PyYAML implements YAML 1.1 by default, where a key called `on` becomes `True`.
 """
 
 import re
-from collections import Counter
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice_package.yaml_loader import YamlLimitError, check_yaml_limits
+from sluice_package.yaml_loader import YamlLimitError, check_yaml_limits, find_repeated_keys
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import FilePosition, KeyPath, Problem, format_path
@@ -104,13 +102,10 @@ def parse_document(text: str, name: str, *, shows_lines: bool = True) -> Documen
     """Parse YAML whose top level is a mapping. Messages refer to it by `name`.
 
     Raises:
-        ProjectError: The syntax is wrong.
+        ProjectError: The syntax is wrong, or a key is repeated.
     """
     try:
-        check_yaml_limits(text)
-        loader = _CoreLoader(text)
-        root = loader.get_single_node()
-        values = None if root is None else loader.construct_document(root)
+        root, values, repeated = _load(text)
     except YamlLimitError as error:
         raise ProjectError(f"{name}: {error}", code="YamlLimitExceeded") from error
     except ValueError as error:  # an integer that exceeds Python's digit limit
@@ -127,37 +122,46 @@ def parse_document(text: str, name: str, *, shows_lines: bool = True) -> Documen
             "and `source:`; `sluice init` creates an example",
             code="NotAMapping",
         )
-    return Document(file=name, root=root, values=values, shows_lines=shows_lines)
+    document = Document(file=name, root=root, values=values, shows_lines=shows_lines)
+    if repeated:
+        repeated.sort(key=lambda one: document.find_position(one.path).line)
+        message = "\n".join(map(document.format_problem, repeated))
+        raise ProjectError(message, code="InvalidProject", problems=repeated)
+    return document
 
 
 def parse_value(text: str) -> Any:
     """Parse a single YAML value with the rules of the project file.
 
     Raises:
-        ProjectError: The text is not valid YAML.
+        ProjectError: The text is not valid YAML, or repeats a key.
     """
     try:
-        check_yaml_limits(text)
-        return _CoreLoader(text).get_single_data()
+        _, value, repeated = _load(text)
     except (yaml.YAMLError, ValueError) as error:
         raise ProjectError(
             f"{text!r}: invalid YAML: {' '.join(str(error).split())}", code="InvalidYaml"
         ) from error
+    for problem in repeated:
+        raise ProjectError(f"{format_path(problem.path)}: {problem.message}", code=problem.code)
+    return value
 
 
-def find_repeated_keys(node: yaml.Node, path: KeyPath = ()) -> Iterator[Problem]:
-    """Yield a problem for every duplicate key in a mapping."""
-    for step, child in _list_children(node):
-        yield from find_repeated_keys(child, (*path, step))
-    if isinstance(node, yaml.MappingNode):
-        counts = Counter(str(key.value) for key, _ in node.value)
-        for key, count in counts.items():
-            if count > 1:
-                yield Problem(
-                    path=(*path, key),
-                    message=f"the key appears {count} times; keep only one",
-                    code="DuplicateKey",
-                )
+def _load(text: str) -> tuple[yaml.Node | None, Any, list[Problem]]:
+    """Return the node tree, its value, and a problem for each repeated key."""
+    check_yaml_limits(text)
+    loader = _CoreLoader(text)
+    if (root := loader.get_single_node()) is None:
+        return None, None, []
+    repeated = [
+        Problem(
+            path=path,
+            message=f"the key appears {len(keys)} times; keep only one",
+            code="DuplicateKey",
+        )
+        for path, keys in find_repeated_keys(root)
+    ]
+    return root, loader.construct_document(root), repeated
 
 
 def read_text(file: Path) -> str:
@@ -193,13 +197,6 @@ def _syntax_message(file: str, error: yaml.YAMLError, *, shows_lines: bool) -> s
     context = f" ({error.context})" if error.context else ""
     place = f"{file}:{mark.line + 1}:{mark.column + 1}: " if shows_lines else ""
     return f"{place}invalid YAML: {error.problem}{context}"
-
-
-def _list_children(node: yaml.Node) -> Iterator[tuple[str | int, yaml.Node]]:
-    if isinstance(node, yaml.MappingNode):
-        yield from ((str(key.value), value) for key, value in node.value)
-    elif isinstance(node, yaml.SequenceNode):
-        yield from enumerate(node.value)
 
 
 def _find_child(node: yaml.Node | None, step: str | int) -> tuple[yaml.Mark, yaml.Node] | None:

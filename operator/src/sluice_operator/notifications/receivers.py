@@ -10,11 +10,11 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any, Self
 
-import yaml
 from pydantic import Field, SecretStr, ValidationError, model_validator
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Name
 from sluice_core.errors import SpecError
+from sluice_package.yaml_loader import RepeatedKeyError, load_yaml
 
 from sluice_operator.notifications.events import EventType
 
@@ -134,13 +134,14 @@ class ReceiversFile:
             SpecError: The text is invalid.
         """
         try:
-            document = _Document.model_validate(yaml.safe_load(text) or {})
+            document = _Document.model_validate(load_yaml(text) or {})
         except ValidationError as invalid:
             problem = _describe_field_error(invalid.errors()[0])
         except Exception as error:  # noqa: BLE001 - PyYAML raises many types, and quotes the text
             mark = getattr(error, "problem_mark", None)
             where = f" in line {mark.line + 1}, column {mark.column + 1}" if mark else ""
-            problem = f"invalid YAML{where}"
+            cause = f": the key {error.advice}" if isinstance(error, RepeatedKeyError) else ""
+            problem = f"invalid YAML{where}{cause}"
         else:
             return {one.name: one for one in document.receivers}
         raise SpecError(f"{self.path}: {problem}", code="InvalidReceiversFile")

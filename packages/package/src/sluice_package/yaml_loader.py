@@ -1,9 +1,10 @@
-"""Loads YAML with resource limits. `load_yaml_documents` reads every user-supplied file.
+"""Loads YAML with resource limits. Every user-supplied file is checked here.
 
 A few lines of YAML can expand to more values than fit in memory (nested aliases), to a recursive
 value, or to a tree too deep to traverse. The limits are checked before any value is constructed.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
@@ -39,6 +40,28 @@ class YamlLimitError(yaml.YAMLError):
         self.code = code
 
 
+class RepeatedKeyError(yaml.MarkedYAMLError):
+    """A mapping has a key more than once, and PyYAML would keep only its last value."""
+
+    def __init__(self, first: yaml.Node, second: yaml.Node) -> None:
+        self.advice = f"is already set on line {first.start_mark.line + 1}; keep only one"
+        super().__init__(
+            problem=f"the key {first.value!r} {self.advice}", problem_mark=second.start_mark
+        )
+
+
+def load_yaml(text: str) -> Any:
+    """Return the only document in the text, or None if it is empty.
+
+    Raises:
+        yaml.YAMLError: As for `load_yaml_documents`, or there are several documents.
+    """
+    first, *others = load_yaml_documents(text) or (None,)
+    if others:
+        raise yaml.YAMLError("expected a single document")
+    return first
+
+
 def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tuple[Any, ...]:
     """Return every document in the text as plain Python values.
 
@@ -55,28 +78,25 @@ def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tup
 def _construct_documents(text: str) -> Iterator[Any]:
     loader = _Loader(text)
     while loader.check_node():
-        pending = [root := loader.get_node()]
-        while pending:
-            if isinstance(node := pending.pop(), yaml.MappingNode):
-                _reject_repeated_keys(node)
-                pending += (value for _, value in node.value)
-            elif isinstance(node, yaml.SequenceNode):
-                pending += node.value
+        for _, (first, second, *_) in find_repeated_keys(root := loader.get_node()):
+            raise RepeatedKeyError(first, second)
         yield loader.construct_document(root)
 
 
-def _reject_repeated_keys(mapping: yaml.MappingNode) -> None:
-    """Raise an error for a key that appears twice, of which PyYAML would keep the last value."""
-    seen: dict[tuple[str, str], yaml.Node] = {}
-    for key, _ in mapping.value:
-        if not isinstance(key, yaml.ScalarNode) or key.value == _MERGE_KEY:
-            continue
-        if (first := seen.setdefault((key.tag, key.value), key)) is not key:
-            raise yaml.MarkedYAMLError(
-                problem=f"the key {key.value!r} is already set on line"
-                f" {first.start_mark.line + 1}; keep only one",
-                problem_mark=key.start_mark,
-            )
+def find_repeated_keys(
+    node: yaml.Node, path: tuple[str | int, ...] = ()
+) -> Iterator[tuple[tuple[str | int, ...], list[yaml.Node]]]:
+    """Yield the path and the nodes of each repeated key. Constructing a value changes its nodes."""
+    if isinstance(node, yaml.SequenceNode):
+        for index, item in enumerate(node.value):
+            yield from find_repeated_keys(item, (*path, index))
+    elif isinstance(node, yaml.MappingNode):
+        keys = defaultdict[tuple[str, str], list[yaml.Node]](list)
+        for key, value in node.value:
+            yield from find_repeated_keys(value, (*path, str(key.value)))
+            if isinstance(key, yaml.ScalarNode) and key.value != _MERGE_KEY:
+                keys[key.tag, key.value].append(key)
+        yield from (((*path, name), nodes) for (_, name), nodes in keys.items() if len(nodes) > 1)
 
 
 def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:

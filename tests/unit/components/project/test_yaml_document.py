@@ -1,6 +1,6 @@
 import pytest
 from sluice_components.errors import ProjectError
-from sluice_components.project.yaml_document import find_repeated_keys, read_document
+from sluice_components.project.yaml_document import parse_value, read_document
 from support.data.project_texts import write_project
 from support.messages import assert_message, raises
 
@@ -68,13 +68,25 @@ def test_a_folder_instead_of_the_file_is_refused(tmp_path):
 
 
 def test_a_duplicate_key_is_found_at_any_depth(tmp_path):
-    document = read_document(write_project(tmp_path, "a: 1\nb:\n- {c: 1, c: 2}\na: 2\n"))
+    with pytest.raises(ProjectError) as caught:
+        read_document(write_project(tmp_path, "a: 1\nb:\n- {c: 1, c: 2}\na: 2\n"))
 
-    found = {problem.path: problem for problem in find_repeated_keys(document.root)}
+    found = {problem.path: problem for problem in caught.value.problems}
 
     assert set(found) == {("a",), ("b", 0, "c")}
     assert found["a",].code == "DuplicateKey"
     assert_message(found["a",].message, 2)
+
+
+def test_a_duplicate_key_in_a_value_is_refused():
+    with pytest.raises(ProjectError, match="region: the key appears 2 times"):
+        parse_value("{region: north, region: south}")
+
+
+def test_a_key_may_override_a_merged_one(tmp_path):
+    document = read_document(write_project(tmp_path, "a: &a {c: 1}\nb: {<<: *a, c: 2}\n"))
+
+    assert document.values["b"] == {"c": 2}
 
 
 def test_a_position_omits_path_segments_that_are_not_in_the_file(tmp_path):

@@ -141,6 +141,14 @@ def test_an_invalid_file_is_reported_without_its_values(tmp_path, text):
     assert "s3cret" not in str(caught.value)
 
 
+@pytest.mark.parametrize("key", ["url", "s3cret"])
+def test_a_repeated_key_is_refused_by_its_line(tmp_path, key):
+    text = f"receivers:\n- name: a\n  format: Slack\n  {key}: s3cret\n  {key}: s3cret\n"
+    with pytest.raises(SpecError, match=r"line 5.*already set on line 4") as caught:
+        ReceiversFile(tmp_path / "receivers.yaml").parse(text)
+    assert "s3cret" not in str(caught.value)
+
+
 def test_the_command_tests_every_receiver_and_fails_if_one_does(file, hook):
     done = CliRunner().invoke(app, ["notifications", "test", "-f", str(file), "-o", "json"])
     assert done.exit_code == 1

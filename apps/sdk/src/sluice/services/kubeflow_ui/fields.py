@@ -4,13 +4,12 @@ import os
 from pathlib import Path
 from typing import Any
 
-import yaml
 from sluice_base.masking import hide_passwords
 from sluice_components.errors import ProjectError, SecretError
 from sluice_components.problem import format_path
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.source import KAFKA_VARIABLES, Source
-from sluice_components.project.yaml_document import find_repeated_keys, parse_value
+from sluice_components.project.yaml_document import parse_value
 
 
 def parse_settings(field: str, text: str, example: str) -> dict[str, Any]:
@@ -24,7 +23,9 @@ def parse_settings(field: str, text: str, example: str) -> dict[str, Any]:
     mapping = text.strip() if text.lstrip().startswith("{") else f"{{{text}}}"
     try:
         values = parse_value(mapping)
-    except ProjectError:
+    except ProjectError as error:
+        if error.code == "DuplicateKey":
+            raise ProjectError(f"{field}: {error}", code=error.code) from None
         values = None
     # YAML reads `C=1` and `C:1` as keys without a value.
     if not isinstance(values, dict) or not all(str(key).isidentifier() for key in values):
@@ -32,12 +33,6 @@ def parse_settings(field: str, text: str, example: str) -> dict[str, Any]:
             f"{field}: cannot parse {hide_passwords(text)!r}",
             hint=f"write pairs such as `{example}`, with a space after each colon",
             code="InvalidFormField",
-        )
-    root = yaml.compose(mapping, getattr(yaml, "CSafeLoader", yaml.SafeLoader))
-    assert root is not None
-    for problem in find_repeated_keys(root):
-        raise ProjectError(
-            f"{field}: {format_path(problem.path)}: {problem.message}", code=problem.code
         )
     return values
 

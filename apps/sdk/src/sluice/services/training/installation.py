@@ -15,6 +15,7 @@ from sluice_components.registry import connect as connect_registry
 from sluice_components.table.file import format_size
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import JOB, POD, name_of
+from sluice_package.yaml_loader import load_yaml
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 
@@ -68,7 +69,11 @@ def add_installed_settings(
     options: PipelineOptions, installation: ClusterServices, *, kubeflow: bool = False
 ) -> PipelineOptions:
     """Return the options with the installation's defaults, and optionally Kubeflow's address."""
-    defaults = yaml.safe_load(installation.read_config_map(SETTINGS).get(FILE, "")) or {}
+    try:
+        defaults = load_yaml(installation.read_config_map(SETTINGS).get(FILE, "")) or {}
+    except yaml.YAMLError as error:
+        problem = f"ConfigMap {SETTINGS}: invalid YAML: {' '.join(str(error).split())}"
+        raise ProjectError(problem, code="InvalidYaml") from error
     target = replace(options.target, namespace=installation.namespace)
     options = replace(options, target=target, defaults=defaults)
     if not kubeflow or options.host:
