@@ -319,6 +319,14 @@ def test_an_import_that_stops_working_causes_a_condition_until_it_is_fixed(site)
     assert (site.load(full=True).new, site.problems) == (1, [])
 
 
+def test_another_problem_with_labels_does_not_hide_a_failed_import(site):
+    site.add(("r0", "unsure", 1))
+    site.fail("RecordsRejected")
+    site.client.set_retention(1)
+    (condition,) = LabelSync().sync(site.ledger, ("", "churn"), timedelta(days=5))
+    assert (condition.reason, "before their labels" in condition.message) == ("ImportFailed", True)
+
+
 @pytest.mark.parametrize("is_first", [True, False])
 def test_rejected_labels_cause_a_condition_until_a_full_run_accepts_all(site, is_first):
     if not is_first:

@@ -57,6 +57,8 @@ class LabelSync:
 def _list_problems(
     ledger: Ledger, maturity: timedelta | None, now: float
 ) -> Iterator[tuple[str, str]]:
+    for problem in list_failed_imports(ledger, now):  # first, because this reason notifies
+        yield "ImportFailed", problem
     counts = read_arrivals(ledger, now)
     if counts.late >= max(_MIN_LATE, _MIN_LATE_SHARE * counts.new):
         late = f"About {counts.late:,}" if counts.probes else f"{counts.late:,}"
@@ -72,5 +74,3 @@ def _list_problems(
             f" labels are mature. Keep them for {compute_needed_days(maturity)} days {_SETTING}"
         )
         yield "MaturityAboveRetention", text
-    for problem in list_failed_imports(ledger, now):
-        yield "ImportFailed", problem

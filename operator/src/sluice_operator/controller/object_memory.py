@@ -44,9 +44,11 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS
 from sluice_operator.notifications.events import (
     Transition,
+    build_failure_notification,
     build_notifications,
     build_stall_notification,
     convert_monitor_events,
+    find_failures,
 )
 from sluice_operator.notifications.outbox import Outbox
 from sluice_operator.rollout.reconcile import Memory, Reconciliation
@@ -126,7 +128,8 @@ class ObjectMemory(Memory):
         self.is_due = self._is_due(self.result, now)
         if matters or unread or self._has_new_settings() or not told or self.is_due:
             shown = self.result.view.to_dict(self.body)
-            if self._add_stall(result, shown):  # the same write must store the notification
+            added = self._add_stall(result, shown), self._add_failures(result, shown)
+            if any(added):  # the same write must store the notifications
                 outbox = self._prepare_result(key, result)
                 headline, shown = self._track_headline(), self.result.view.to_dict(self.body)
             self._write(self.result, shown, headline, matters=matters)
@@ -196,6 +199,19 @@ class ObjectMemory(Memory):
         entry = build_stall_notification(self._build_transition(result), shown, result.seen.now)
         state.notifications, state.notified_stall = (*state.notifications, entry), since
         return True
+
+    def _add_failures(self, result: Reconciliation, shown: Plain) -> bool:
+        """Add a notification for each new failure in the status, and return whether it has any."""
+        state, failures = self.state, find_failures(shown)
+        known = find_failures(self.body.get("status") or {}).keys() | state.notified_failures
+        entries = tuple(
+            build_failure_notification(self._build_transition(result), one, result.seen.now)
+            for key, one in failures.items()
+            if key not in known
+        )
+        state.notifications += entries
+        state.notified_failures = frozenset(failures)
+        return bool(entries)
 
     def _write(
         self, done: ReconcileResult, shown: Plain, headline: tuple[object, ...], *, matters: bool

@@ -224,6 +224,8 @@ class DeploymentState:
     """The ID of the monitor's last event that was added to them."""
     notified_stall: str = ""
     """The start of the last stall that was added to them, even if no write has stored it."""
+    notified_failures: frozenset[str] = frozenset()
+    """The keys of the current failures that were added to them, likewise."""
     headline: tuple[object, ...] = ()
     """The conditions and observed traffic as last written."""
     headline_seen: tuple[object, ...] = ()

@@ -1,5 +1,6 @@
 """Derives the notifications of a reconcile pass from its decision and the monitor's events."""
 
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -37,11 +38,20 @@ class EventType(StrEnum):
     INCIDENT_WORSENED = MonitorEventType.INCIDENT_WORSENED.value
     INCIDENT_CLOSED = MonitorEventType.INCIDENT_CLOSED.value
     TRAINING_FAILED = MonitorEventType.TRAINING_FAILED.value
+    IMPORT_FAILED = "import_failed"
+    ARCHIVE_FAILED = "archive_failed"
 
 
 TEST = "test"
 """The type of a test notification, which is sent regardless of a receiver's `events`."""
 MONITOR_TYPES = frozenset(MonitorEventType)
+_FAILURES = {
+    "ImportFailed": EventType.IMPORT_FAILED,
+    "ArchiveUnavailable": EventType.ARCHIVE_FAILED,
+}
+"""The type for each reason of a condition that users are notified about."""
+DEPLOYMENT_TYPES = MONITOR_TYPES | frozenset(_FAILURES.values())
+"""The types that do not belong to an attempt."""
 _REMOVALS = frozenset(Outcome) - {Outcome.PROMOTED}
 _TYPES: Mapping[str, EventType] = {
     "Initializing": EventType.STARTED,
@@ -124,6 +134,34 @@ def build_stall_notification(
         reason="NoData",
         message=format_message(f"{hold['message']}. {hold['remedy']}"),
         peak_weight=status.peak_weight,
+    )
+
+
+def find_failures(status: Plain) -> dict[str, Plain]:
+    """Return the conditions that notify, by a key that stays the same while a failure lasts."""
+    failures = {}
+    for one in status.get("conditions") or ():
+        if kind := _FAILURES.get(one.get("reason")):
+            # All imports share a condition, so only its message shows that another has failed.
+            text = one.get("message", "") if kind is EventType.IMPORT_FAILED else kind
+            failures[re.sub(r"\d[\d,]* (?:labels?|of [\d,]+)", "", text)] = one
+    return failures
+
+
+def build_failure_notification(
+    transition: Transition, condition: Plain, now: datetime
+) -> NotificationStatus:
+    """Return the notification for a condition that `find_failures` has returned."""
+    status = transition.decision.status
+    revision = status.stable or status.candidate
+    return NotificationStatus(
+        id=create_id(),
+        type=_FAILURES[condition["reason"]],
+        time=now,
+        revision=revision.name if revision else "",
+        model=format_message(transition.name_model(revision)) if revision else "",
+        reason=condition["reason"],
+        message=condition["message"],
     )
 
 

@@ -13,7 +13,7 @@ from sluice_core.api.status import MAX_NOTIFICATIONS, NotificationStatus
 from sluice_core.types import Event
 from sluice_kube.resources import Object
 
-from sluice_operator.notifications.events import MONITOR_TYPES, EventType
+from sluice_operator.notifications.events import DEPLOYMENT_TYPES, EventType
 from sluice_operator.notifications.receivers import Receiver
 from sluice_operator.rollout.conditions import Condition
 
@@ -97,7 +97,7 @@ class Outbox:
 
 
 def _name_subject(entry: NotificationStatus) -> str:
-    if entry.type in MONITOR_TYPES:
+    if entry.type in DEPLOYMENT_TYPES:
         return entry.subject or entry.revision
     return f"attempt {entry.attempt}"
 

@@ -12,7 +12,7 @@ from typing import Any
 from sluice_core.api.status import NotificationStatus
 from sluice_core.errors import SpecError
 
-from sluice_operator.notifications.events import MONITOR_TYPES, TEST, EventType
+from sluice_operator.notifications.events import DEPLOYMENT_TYPES, TEST, EventType
 from sluice_operator.notifications.receivers import Format
 
 KEY_PREFIX = "whsec_"
@@ -32,6 +32,8 @@ _HEADLINES: Mapping[str, str] = {
     EventType.INCIDENT_WORSENED: "labels confirm that the model has decayed",
     EventType.INCIDENT_CLOSED: "incident closed",
     EventType.TRAINING_FAILED: "retraining failed",
+    EventType.IMPORT_FAILED: "label import failed",
+    EventType.ARCHIVE_FAILED: "archive is incomplete",
     TEST: "test notification",
 }
 
@@ -74,7 +76,7 @@ def _build_cloud_event(key: tuple[str, str], event: NotificationStatus) -> dict[
     """Source: CloudEvents 1.0, JSON event format."""
     assert event.time is not None
     namespace, name = key
-    if event.type in MONITOR_TYPES:
+    if event.type in DEPLOYMENT_TYPES:
         kind = event.type.replace("_", ".")
         details = event.model_dump(include={"revision", "model", "reason", "message"})
     else:
@@ -85,7 +87,7 @@ def _build_cloud_event(key: tuple[str, str], event: NotificationStatus) -> dict[
         "id": event.id,
         "source": f"/apis/sluice.dev/namespaces/{namespace}/modeldeployments/{name}",
         "type": f"dev.sluice.{kind}",
-        "subject": event.subject or event.revision,
+        "subject": event.subject or event.revision or name,
         "time": event.time.astimezone(UTC).isoformat().replace("+00:00", "Z"),
         "datacontenttype": "application/json",
         "data": {"namespace": namespace, "deployment": name, **details},

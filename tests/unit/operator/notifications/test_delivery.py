@@ -4,6 +4,7 @@ import base64
 import json
 import logging
 import socket
+import time
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
@@ -17,8 +18,11 @@ from sluice_core.api.status import MAX_NOTIFICATIONS, ModelDeploymentStatus, Not
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
+from sluice_ledger.label_health import report_import
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
+from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.notifications.events import Transition, build_notifications
@@ -371,3 +375,31 @@ def test_a_monitor_cannot_report_a_rollout(local, hook):
     local.wants("1").until(Phase.HEALTHY).deliver()
     report_events(local, "rolled_back", "incident_closed").deliver()
     assert list_types(hook) == ["started", "promoted", "closed"]
+
+
+def test_a_failed_import_or_archive_notifies_once_until_it_recovers(local, hook, tmp_path):
+    def check():
+        sync._serve((NAMESPACE, NAME))
+        local.run(30).deliver()
+        return [one.json for one in hook.accepted[2:]]
+
+    (folder := tmp_path / "ledger").mkdir()
+    with SqliteLedger(folder / "ledger.db") as ledger:
+        sync = RecordingSync(lambda _: ledger)
+        local.controller.recording.observe = sync.observe
+        local.wants("1").until(Phase.HEALTHY)
+        assert check() == []
+        for count in (3, 4):
+            report_import(ledger, "shop", f"The import has rejected {count} labels", time.time())
+            (sent,) = check()
+        assert (sent["type"], sent["subject"]) == ("dev.sluice.import.failed", revision_name("1"))
+        assert sent["data"]["message"] == "The import has rejected 3 labels"
+        report_import(ledger, "shop", "", time.time())
+        (folder / "archive.json").write_text("{")
+        assert [one["data"]["reason"] for one in check()[1:]] == ["ArchiveUnavailable"]
+        report_import(ledger, "shop", "The import has rejected 5 labels", time.time())
+        check()
+    assert [one.json["type"] for one in hook.accepted[3:]] == [
+        "dev.sluice.archive.failed",
+        "dev.sluice.import.failed",
+    ]
