@@ -1,10 +1,13 @@
 """`sluice ledger archive`, and the archive in other commands."""
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 import yaml
+from sluice.services.installation.local.archive import configure_archive
+from sluice.services.installation.target import Target
 from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.archive_condition import describe_archive
@@ -93,3 +96,17 @@ def test_a_plan_forecasts_the_disk_and_samples_rare_classes_at_a_higher_rate(tmp
     assert 2 < 24 * rare["inputs"]["completeDays"] < 3
     before, after = (one["gates"][0]["labelsNeeded"][0]["days"] for one in (full, sampled))
     assert after > before
+
+
+@pytest.mark.filterwarnings("ignore:There is no deployment")
+def test_concurrent_commands_keep_all_their_sample_rates(tmp_path):
+    def configure(location, name, rate):
+        target = Target(home=tmp_path / ".sluice", is_home_given=True)
+        return configure_archive(target, location, sample_rate=rate, deployment=name, flush=False)
+
+    rates = {f"shop-{number}": number / 100 for number in range(1, 25)}
+    configure(str(tmp_path / "lake"), None, None)
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda one: configure(None, *one), rates.items()))
+
+    assert configure(None, None, None)["sampleRates"] == rates

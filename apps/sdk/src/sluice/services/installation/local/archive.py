@@ -1,5 +1,6 @@
 """The Parquet archive of the local ledger."""
 
+import fcntl
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from functools import partial
@@ -57,7 +58,8 @@ def configure_archive(
         home.create()
     with _open(home) as ledger:
         if location or sample_rate is not None:
-            _change(ledger, home, location, sample_rate, deployment)
+            with _lock_settings(home):
+                _change(ledger, home, location, sample_rate, deployment)
         if flush:
             ledger.flush_archive()
         policy, status = ledger.read_archive_policy(), ledger.read_archive()
@@ -109,6 +111,14 @@ def _open(home: Home) -> SqliteLedger:
     return SqliteLedger(home.root / "ledger.db")
 
 
+@contextmanager
+def _lock_settings(home: Home) -> Iterator[None]:
+    """Wait for other commands, because each one rewrites all settings."""
+    with (home.root / "archive-settings.lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def _change(
     ledger: SqliteLedger, home: Home, location: str | None, rate: float | None, name: str | None
 ) -> None:
@@ -155,8 +165,8 @@ def _prepare(location: str, ledger: SqliteLedger) -> None:
 def _turn_off(home: Home) -> None:
     if not (file := home.root / POLICY_FILE).exists():
         return
-    with _open(home) as ledger:
-        status = ledger.stop_archive(file.unlink)
+    with _open(home) as ledger, _lock_settings(home):
+        status = ledger.stop_archive(partial(file.unlink, missing_ok=True))
     if status.archived:
         warn(f"The files in {status.location} stay, but Sluice no longer erases or expires them")
 
