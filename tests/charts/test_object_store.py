@@ -14,6 +14,7 @@ BUCKETS = 5
 """Our buckets and a few user buckets."""
 OF_THE_FILE_SYSTEM = 0.05
 """The share of a disk that is reserved for root."""
+MAX_VOLUME_BYTES = 32 << 30
 UNITS = {"Gi": 1024, "Mi": 1}
 
 
@@ -36,3 +37,11 @@ def test_there_is_room_for_user_buckets(values) -> None:
     size = megabytes(claim["spec"]["resources"]["requests"]["storage"])
     volumes = size * (1 - OF_THE_FILE_SYSTEM) // int(limit.partition("=")[2])
     assert volumes >= (1 + BUCKETS) * growth
+
+
+def test_a_vacuum_compacts_exactly_the_volumes_with_a_deleted_byte() -> None:
+    """SeaweedFS compacts a volume whose share of deleted bytes is at least the threshold."""
+    store = named(rendered(alone("object-store")), "StatefulSet", "sluice-object-store")
+    (weed,) = containers(store["spec"]["template"]["spec"])[-1:]
+    options = dict(one.partition("=")[::2] for one in weed["args"])
+    assert 0 < float(options.get("-master.garbageThreshold", 0.3)) <= 1 / MAX_VOLUME_BYTES

@@ -46,6 +46,9 @@ spec:
             - -s3.port.iceberg=0
             - -master.volumePreallocate=false
             - -master.volumeSizeLimitMB={{ .Values.volumeSizeLimitMb | int }}
+            # By default, erased objects stay on the disk until 30% of their volume is deleted. Zero would also
+            # rewrite the unchanged volumes in every vacuum.
+            - -master.garbageThreshold=0.000000000001
             - -volume.max=0
             - -filer
             - -s3

@@ -351,6 +351,7 @@ class ClusterInstallation(Installation):
     def list_unerasable(self) -> tuple[str, ...]:
         return (
             "PostgreSQL's deleted rows until it vacuums them, and its WAL archives",
+            "deleted objects on the bundled object store's disk, for up to 30 minutes",
             "the spools of model servers, until the ledger receives and discards their records",
             "reasons in the logs of the operator and the monitor, until you delete those logs",
             "the reasons in retraining Jobs and their Pods, until you delete the Jobs",
