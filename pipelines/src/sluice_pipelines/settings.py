@@ -19,7 +19,7 @@ from sluice_components.image import IMAGE, require_fixed_image
 from sluice_components.problem import Problem
 from sluice_components.project.field_types import Duration, Section
 from sluice_components.rbac import SERVICE_ACCOUNT
-from sluice_package.yaml_loader import load_yaml_documents
+from sluice_core.yaml_loader import load_yaml_documents
 
 FILE: Final = "cluster.yaml"
 Cpu = Annotated[str, Field(pattern=r"^[0-9]+(\.[0-9]+)?m?$", examples=["500m", "2"])]

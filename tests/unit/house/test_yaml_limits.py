@@ -7,7 +7,7 @@ from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
 from sluice_core.api.load import load_documents
 from sluice_core.errors import SpecError
-from sluice_package.yaml_loader import YamlLimitError
+from sluice_core.yaml_loader import YamlLimitError
 from sluice_pipelines.settings import ClusterSettings, Deployment, load_settings, read_manifest
 
 TEXTS = {

@@ -11,10 +11,10 @@ from typing import Any, Final
 
 import onnx
 import yaml
+from sluice_core.yaml_loader import load_yaml
 from sluice_package.imported.description import Format, Storage
 from sluice_package.layout import CONTRACT, MODEL, SERVER_SETTINGS
 from sluice_package.model_loader import format_exception
-from sluice_package.yaml_loader import load_yaml
 
 from sluice_components.imported.lightgbm_file import check_lightgbm_file
 from sluice_components.imported.request import ModelImportError

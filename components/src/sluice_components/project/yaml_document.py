@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice_package.yaml_loader import YamlLimitError, check_yaml_limits, find_repeated_keys
+from sluice_core.yaml_loader import YamlLimitError, check_yaml_limits, find_repeated_keys
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import FilePosition, KeyPath, Problem, format_path

@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from sluice_components.artifacts import Artifact
 from sluice_components.errors import ProjectError
-from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
+from sluice_core.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
 from sluice_pipelines.errors import StepFailure
 from sluice_pipelines.graph import Task

@@ -29,6 +29,7 @@ from sluice_core.api.validation.governance import GovernanceObject, validate_gov
 from sluice_core.api.validation.server import NEEDS_POSITIVE, lacks_positive
 from sluice_core.api.validation.validate import validate_gates, validate_spec
 from sluice_core.errors import Problem, SpecError
+from sluice_core.yaml_loader import YamlLimitError, load_yaml_documents
 
 _T = TypeVar("_T", bound=BaseModel)
 _DEPENDENT_ERROR = "default_factory_not_called"
@@ -98,9 +99,6 @@ def load_documents(path: Path) -> Documents:
 
 
 def _read_yaml(path: Path) -> tuple[Any, ...]:
-    # Only local mode reads files, and only its installation includes this package.
-    from sluice_package.yaml_loader import YamlLimitError, load_yaml_documents  # noqa: PLC0415
-
     try:
         return load_yaml_documents(path.read_text(encoding="utf-8"))
     except OSError as error:

@@ -7,7 +7,7 @@ from typing import Annotated, Self
 import yaml
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
 from sluice_core.errors import SpecError
-from sluice_package.yaml_loader import load_yaml_documents
+from sluice_core.yaml_loader import load_yaml_documents
 
 _STRICT = ConfigDict(frozen=True, extra="forbid")
 

@@ -9,13 +9,13 @@ from typing import Any
 import yaml
 from sluice_core.errors import SpecError
 from sluice_core.text import format_count
+from sluice_core.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.portable_replay import replay_portably
 from sluice_operator.controller.status import parse_time
 from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision
-from sluice_package.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
 
 from sluice.services.history.verify_record import find_mismatches
 from sluice.services.installation.choice import choose_installation

@@ -13,9 +13,9 @@ from sluice_components.project.config import Project
 from sluice_components.registry import DIGEST_TAG, KUBEFLOW_POD_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.table.file import format_size
+from sluice_core.yaml_loader import load_yaml
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import JOB, POD, name_of
-from sluice_package.yaml_loader import load_yaml
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 

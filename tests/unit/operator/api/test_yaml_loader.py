@@ -1,6 +1,6 @@
 import pytest
 import yaml
-from sluice_package.yaml_loader import (
+from sluice_core.yaml_loader import (
     MAX_DEPTH,
     USER_FILE_LIMITS,
     YamlLimitError,
