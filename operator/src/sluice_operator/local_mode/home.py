@@ -66,7 +66,7 @@ KNOWN_FILES = (
     *("objects", "runs", "spool", "logs", "envoy", "servers", "lock", "looked", "endpoint.json"),
     *("ledger.db*", "earlier", "deployments", "templates", "actions", "status", "view", "tokens"),
     *("features.db*", "receivers.yaml", PENDING_AUDIT, "stage.key*", RETENTION, DIGESTS),
-    REJECTED,
+    *(REJECTED, "archive.json", "archive*.lock"),
 )
 """All entries of a state directory, including those of earlier versions."""
 MAX_FINISHED_ACTIONS = 100
