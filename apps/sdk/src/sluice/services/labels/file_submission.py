@@ -50,10 +50,12 @@ def submit_labels(
     """
     with open_named_ledger(target, url, "label", may_create=True) as opened:
         sure = (one for one in labels.shuffle() if one.record.request_id not in doubtful)
-        others = (one for one in labels if one.record.request_id in doubtful)
+        others = [one for one in labels if one.record.request_id in doubtful] if doubtful else []
         take_answered = partial(opened.take_labels, answered_only=True)
-        parts = [(sure, opened.take_labels), *([(others, take_answered)] if doubtful else [])]
-        return submit_records(target, "labels", show, *parts, with_late=True)
+        rest = [(others, take_answered)] if others else []
+        return submit_records(
+            target, "labels", show, (sure, opened.take_labels), *rest, with_late=True
+        )
 
 
 def submit_events(
@@ -96,7 +98,7 @@ def submit_records(
     batches = ((batch, take) for records, take in parts for batch in split_batches(records, BATCH))
     for batch, take in batches:
         try:
-            taken = take([one.record for one in batch])
+            taken: BatchResult = take([one.record for one in batch])
         except StoreError:
             if counts:
                 warn(

@@ -29,7 +29,8 @@ class RecordSpool(Generic[Record]):
     """
 
     def __init__(self, records: Iterable[LocatedRecord[Record]]) -> None:
-        self._database = sqlite3.connect("", check_same_thread=False)  # an unlinked file
+        # Without a name, SQLite uses a temporary file that it unlinks at once.
+        self._database: sqlite3.Connection = sqlite3.connect("", check_same_thread=False)
         weakref.finalize(self, self._database.close)
         rows = (_to_row(*one) for one in records)
         with _explain_failure():

@@ -102,26 +102,26 @@ class StagedRows:
         self._session.add_batches("log", pa.RecordBatchReader.from_batches(schema, number()))
         self._session.add_table("starts", pa.table({"number": range(len(starts)), "start": starts}))
 
-    def find_replaced(self, floor: float, oldest: float) -> Iterable[pa.RecordBatch]:
+    def find_replaced(self, floor: float, oldest: float) -> Iterator[pa.RecordBatch]:
         """Return entries that cancel the rows which other versions have replaced in the source.
 
         A row that has only been deleted stays in the log, because it may be loaded again.
         """
         if not self._logged:
-            return ()
+            return
         changed = f"SELECT {_KEY} FROM {_UNFINISHED} AND rank >= {_quote(floor)}"
-        return self._session.read(
+        yield from self._session.read(
             f"SELECT key, hash, CAST(NULL AS DOUBLE) AS rank FROM {_REMEMBERED}"
             f" WHERE rank >= {_quote(oldest)} AND hash NOT IN (SELECT {_HASH} FROM staged)"
             f" AND key IN ({changed} AND NOT {_IS_KNOWN})"
         )
 
-    def find_accepted(self, rejected: Sequence[int], floor: float) -> Iterable[pa.RecordBatch]:
+    def find_accepted(self, rejected: Sequence[int], floor: float) -> Iterator[pa.RecordBatch]:
         """Return entries for the submitted rows, and for all others up to the log's floor."""
         keys = pa.array(np.asarray(rejected, np.uint64))
         self._session.add_table("rejected", pa.table({"key": keys}))
         is_old = f"rank <= {_quote(floor)}" if floor > NO_RANK else "FALSE"
-        return self._session.read(
+        yield from self._session.read(
             f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged JOIN starts ON number = part"
             f" WHERE ({_POSITION} >= start OR {is_old}) AND NOT {_IS_KNOWN}"
             f" AND {_KEY} NOT IN (SELECT key FROM rejected) ORDER BY rank"
