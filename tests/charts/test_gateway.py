@@ -301,7 +301,8 @@ def test_in_production_the_gateway_stays_available_during_a_node_drain() -> None
 
 
 def test_a_caller_cannot_set_the_gateway_headers(urls: tuple[str, str]) -> None:
-    sent = dict.fromkeys(("x-sluice-deadline", "x-sluice-fallback", "x-sluice-outputs", "own"), "1")
+    names = ("admitted", "deadline", "fallback", "outputs")
+    sent = dict.fromkeys((*(f"x-sluice-{one}" for one in names), "own"), "1")
     answer = httpx.post(f"{urls[0]}/headers", content=b"{}", headers=sent, **CALL)
     assert sent.keys() & set(answer.headers["received"].split()) == {"own"}
 

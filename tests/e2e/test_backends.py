@@ -140,7 +140,8 @@ class TestMoreServers:
 
     def test_an_equal_url_with_a_secret_is_promoted(self, own):
         own.write_secret(SLUICE_RELAY_TOKEN="open", SLUICE_RELAY_HOSTS=URL)
-        own.apply_url("marked", url=f"{URL}/locked", secretName="regions")
+        request = {"example": '{"region": "b"}', "credentials": "Secret"}
+        own.apply_url("marked", url=f"{URL}/locked", secretName="regions", request=request)
         own.judge("Promoted")
 
     def test_a_stable_server_that_is_down_without_traffic(self, own):

@@ -18,6 +18,7 @@ SHADOW = {
     "type": "BlueGreen",
     "steps": [{"mirror": {"percent": 100}}, ANALYSIS, {"setWeight": 100}],
 }
+IMMEDIATE = {"strategy": {"type": "Immediate"}, "gates": [], "rollback": {"bake": "0s"}}
 
 
 class Model(BaseHTTPRequestHandler):
@@ -61,7 +62,7 @@ class Shop:
         self.servers[version].shutdown()
         self.servers[version].server_close()
 
-    def deploy(self, version, phase="Shadowing", **spec):
+    def deploy(self, version, phase="Shadowing", credentials="Secret", other_paths=(), **spec):
         url, secret = self.start(version), self.laptop.home.root / "secrets" / version
         secret.mkdir(parents=True)
         (secret / "SLUICE_RELAY_HOSTS").write_text(url)
@@ -70,6 +71,8 @@ class Shop:
         model["request"] = {
             "example": '{"n": 0}',
             "timeoutSeconds": 2 if version == "hanging" else 15,
+            "otherPaths": list(other_paths),
+            **({"credentials": credentials} if credentials else {}),
         }
         model["identity"] = {"field": "by"}
         model["response"] = {"prediction": "odd", "classes": ["0", "1"]}
@@ -79,11 +82,15 @@ class Shop:
             "gates": [QUALITY],
             "rollback": {"bake": "10m"},
         } | spec
-        file = self.laptop.write(self.laptop.document(self.laptop.folder, **spec))
-        assert self.url in self.laptop.sluice("apply", "-f", file)
+        self.apply(spec)
         self.laptop.until(
             lambda seen: seen["phase"] == phase and (not seen["step"] or seen["step"]["index"])
         )
+        return spec
+
+    def apply(self, spec):
+        file = self.laptop.write(self.laptop.document(self.laptop.folder, **spec))
+        assert self.url in self.laptop.sluice("apply", "-f", file)
 
     def ask(self, requests=20):
         """Send labelled requests, and return the version that answered each request ID."""
@@ -193,3 +200,29 @@ def test_a_replaced_model_is_reported_and_undo_does_not_return_to_it(shop):
     attempt, versions = shop.finish()
     assert (attempt["code"], versions) == ("ModelReplaced", {"green"})
     assert "worse instead of first" in " ".join(shop.laptop.sluice("rollout", "get", NAME).split())
+
+
+def test_by_default_only_callers_that_spec_access_admits_get_the_secret(shop):
+    def read_logins(version, **headers):
+        """Return what a server receives with a prediction and with a request to another path."""
+        received, n = shop.servers[version].received, next(numbers)
+        for path in ("predict", "other"):
+            shop.http.post(f"{shop.url}/{path}", json={"n": n}, headers=headers)
+        return [sent["authorization"] for number, sent in received if number == n]
+
+    numbers, options = count(-1, -1), {"credentials": None, "other_paths": ["/"]}
+    spec = shop.deploy("locked", "Healthy", **options, **IMMEDIATE)
+    eventually(lambda: read_logins("locked") == [None, None], within=60)
+    assert read_logins("locked", **{"x-sluice-admitted": "1"}) == [None, None]
+    assert read_logins("locked", authorization="Bearer mine") == ["Bearer mine"] * 2
+    eventually(lambda: "ServerOpen" not in str(shop.laptop.view()["conditions"]), within=60)
+
+    shop.apply(spec | {"access": {"anonymous": True}})
+    eventually(lambda: read_logins("locked") == ["Bearer token-of-locked"] * 2, within=60)
+    shop.apply(spec)
+    eventually(lambda: read_logins("locked") == [None, None], within=60)
+
+    shop.deploy("copied", **options, access={"anonymous": True})
+    received = shop.servers["copied"].received
+    eventually(lambda: read_logins("locked") and any(number for number, _ in received), within=60)
+    assert {sent["authorization"] for _, sent in received} == {"Bearer token-of-copied"}

@@ -397,7 +397,8 @@ def test_secret_supplies_the_ca_and_a_token_that_is_rotated_but_never_shown(tmp_
     (tmp_path / "SLUICE_RELAY_TOKEN").write_text("first-token\n")
     with ScriptedServer(tls=tls) as server:
         url = f"https://localhost:{server.server_port}"
-        relay = build_relay(tmp_path, url, parameters={"credentials": "."}).start()
+        fields = {"parameters": {"credentials": "."}, "request": {"credentials": "Secret"}}
+        relay = build_relay(tmp_path, url, **fields).start()
         try:
             eventually(lambda: "untrusted certificate" in relay.read("waiting"), within=60)
             (tmp_path / "ca.crt").write_bytes(certificate.certificate)

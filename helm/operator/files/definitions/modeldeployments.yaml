@@ -239,8 +239,9 @@ spec:
                           pattern: ^/[A-Za-z0-9._~:@+=,/-]*$
                         maxItems: 16
                       credentials:
-                        description: 'With `Caller`, only test requests use `secretName`. Default: `Secret`,
-                          for every caller.'
+                        description: 'With `Caller`, only test requests use `secretName`. With `Secret`,
+                          every request does. Default: `Secret` while `spec.access` is set, and otherwise
+                          `Caller`.'
                         type: string
                         enum:
                         - Caller

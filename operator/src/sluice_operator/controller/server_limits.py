@@ -32,7 +32,8 @@ def describe_limits(spec: Spec) -> tuple[Condition, ...]:
 def describe_exposure(spec: Spec, status: Status) -> tuple[Condition, ...]:
     """Return a condition if callers without credentials get those of a revision's Secret."""
     servers = (one.server for one in (status.stable, status.candidate) if one and one.server)
-    server = next((one for one in servers if one.signs_in_callers), None)
+    has_access = spec.access is not None
+    server = next((one for one in servers if one.signs_in_callers(has_access=has_access)), None)
     if server is None or (spec.access and not spec.access.anonymous):
         return ()
     message = (

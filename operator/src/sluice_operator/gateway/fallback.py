@@ -20,7 +20,10 @@ from sluice_operator.gateway.envoy_api import Json, build_header
 FILTER = "sluice.fallback"
 FALLBACK_HEADER = "x-sluice-fallback"
 """On a request, the reason for the fallback, or `preview`. On a response, its source."""
-GATEWAY_HEADERS = (FALLBACK_HEADER, "x-sluice-deadline", "x-sluice-outputs", "x-sluice-records")
+GATEWAY_HEADERS = (
+    *(FALLBACK_HEADER, "x-sluice-deadline", "x-sluice-outputs"),
+    *("x-sluice-records", "x-sluice-admitted"),
+)
 """Model servers trust these headers, so clients must not be able to send them."""
 STATS_TAGS = (
     {"tag_name": "deployment", "regex": r"\.sluice_fallbacks(\.deployment=([^.]+))"},

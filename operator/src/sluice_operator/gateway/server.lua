@@ -22,6 +22,10 @@ function envoy_on_request(handle)
   if (headers:get("authorization") or ""):find("sluice_[%w.-]+_%x+_%x+") then
     headers:remove("authorization")
   end
+  -- Unless the spec chooses, the relay adds its Secret only for callers that spec.access admitted.
+  if handle:streamInfo():dynamicMetadata():get("sluice.access") then
+    headers:replace("x-sluice-admitted", "1")
+  end
   -- A local relay rejects `Origin`, so that web pages cannot bypass the gateway.
   local origin = headers:get("origin")
   headers:remove("x-sluice-origin")

@@ -50,12 +50,14 @@ class ServerPaths:
     """Whether all paths are open and no Secret is added, so the server alone admits callers."""
 
 
-def find_paths(desired: DesiredTraffic, routes: Routes) -> ServerPaths | None:
+def find_paths(desired: DesiredTraffic, routes: Routes, *, has_access: bool) -> ServerPaths | None:
     """Return the paths that match the routes being written, or None for a package."""
     servers = {one.name: one.server for one in desired.revisions if one.server}
     requests = {name: one.request or ServerRequest() for name, one in servers.items()}
     paths = _choose_paths(requests, routes)
-    if paths is None or any(one.signs_in_callers for one in servers.values()):
+    if paths is None or any(
+        one.signs_in_callers(has_access=has_access) for one in servers.values()
+    ):
         return paths
     return replace(paths, is_transparent="/" in requests[paths.serving].other_paths)
 

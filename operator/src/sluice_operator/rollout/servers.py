@@ -21,7 +21,7 @@ def locate(server: Server) -> tuple[str | None, ...]:
         return ()
     request, url = server.request or ServerRequest(), server.url.rstrip("/")
     path = (url + (request.server_path or request.path)).split("/", 3)[3].rstrip("/")
-    secret = server.secret_name if server.signs_in_callers else None
+    secret = server.secret_name if server.signs_in_callers(has_access=True) else None
     return format_host(url).replace("localhost", "127.0.0.1"), path, secret
 
 

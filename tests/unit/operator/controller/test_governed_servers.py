@@ -71,7 +71,9 @@ def test_the_status_names_what_is_not_checked():
 @pytest.mark.parametrize(
     ("credentials", "access", "is_open"),
     [
-        (None, None, True),
+        (None, None, False),
+        (None, {"anonymous": True}, True),
+        ("Secret", None, True),
         ("Secret", {"anonymous": True}, True),
         ("Secret", {"tokens": {}}, False),
         ("Caller", None, False),

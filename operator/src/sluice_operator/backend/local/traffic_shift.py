@@ -211,7 +211,7 @@ class TrafficShifter:
                     name, self._desired[name], routes[name], self._instances.get(name, "")
                 ),
                 preview=find_preview(self._desired[name]),
-                paths=find_paths(self._desired[name], routes[name]),
+                paths=find_paths(self._desired[name], routes[name], has_access=bool(one.access)),
             )
             for name, one in settings.items()
         }

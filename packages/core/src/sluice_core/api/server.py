@@ -60,7 +60,8 @@ class ServerRequest(ApiModel):
     credentials: Annotated[Credentials | None, Field(exclude_if=operator.not_)] = Field(
         default=None, repr=False
     )
-    """With `Caller`, only test requests use `secretName`. Default: `Secret`, for every caller."""
+    """With `Caller`, only test requests use `secretName`. With `Secret`, every request does.
+    Default: `Secret` while `spec.access` is set, and otherwise `Caller`."""
     example: Annotated[str, Field(min_length=1, max_length=MAX_EXAMPLE_LENGTH)] | None = None
     """JSON or URL-encoded form of a test request, which a revision must answer before it gets
     traffic. For `GET`, it is a query that starts with `?`."""
@@ -212,11 +213,11 @@ class Server(ApiModel):
         """Whether its responses have no predictions that labels could judge."""
         return self.objective is not None and self.objective.goal is ServerGoal.FEEDBACK
 
-    @property
-    def signs_in_callers(self) -> bool:
-        """Whether every forwarded request gets the credentials of the Secret."""
-        has_own = self.request and self.request.credentials is Credentials.CALLER
-        return bool(self.url and self.secret_name and not has_own)
+    def signs_in_callers(self, *, has_access: bool) -> bool:
+        """Return whether every forwarded request gets the credentials of the Secret."""
+        chosen = self.request and self.request.credentials
+        is_shared = chosen is Credentials.SECRET if chosen else has_access
+        return bool(self.url and self.secret_name and is_shared)
 
 
 def get_model_uri(model: Mapping[str, Any]) -> str:

@@ -186,7 +186,8 @@ class RelayApp(ModelApp):
     ) -> Reply | Awaitable[None]:
         upstream, method = self._model.upstream, caller.scope["method"]
         seconds = self._request.timeout_seconds
-        sending = upstream.send(method, target, headers, body, seconds, share, lambda *_: True)
+        send = partial(upstream.send, signs_in=self._model.signs_in(own))
+        sending = send(method, target, headers, body, seconds, share, lambda *_: True)
         sent: Reply = await (sending if isinstance(body, Upload) else caller.attend(sending))
         reply = Reply(sent.status, _keep_end_to_end(sent.headers), sent.body, sent.stream)
         if reply.status not in WITHOUT_BODY:
@@ -228,7 +229,7 @@ class RelayApp(ModelApp):
         check_request_id(identity.request_id, REQUEST_ID_HEADER)
         began = self._metrics.begin_request("POST")
         try:
-            reply, failure = await self._forward(relay, identity, query, headers, body, share)
+            reply, failure = await self._forward(relay, identity, own, query, headers, body, share)
         except BaseException:
             self._count(relay, identity, HTTPStatus.INTERNAL_SERVER_ERROR.value, None, began)
             raise
@@ -323,6 +324,7 @@ class RelayApp(ModelApp):
         self,
         relay: RelayService,
         identity: RequestIdentity,
+        own: dict[str, str],
         query: bytes,
         headers: Headers,
         body: bytes,
@@ -342,6 +344,7 @@ class RelayApp(ModelApp):
                 seconds,
                 share,
                 partial(is_streamed, query, body, reads_body=self._reads_body),
+                signs_in=model.signs_in(own),
             )
         except UpstreamError as error:
             return _describe_failure(error), error.with_traceback(None)
@@ -353,7 +356,7 @@ class RelayApp(ModelApp):
         if reply.status in SUCCESSES:
             failure = await self._record(relay, identity, named, body, reply)
         else:
-            failure = model.describe_status(reply.status)
+            failure = model.describe_status(reply.status, signs_in=model.signs_in(own))
         if not failure or failure.code == "UpstreamRejected" or reply.status >= REJECTIONS.stop:
             return reply, failure
         marks = [(STATUS_HEADER, b"%d" % reply.status), (PROBLEM_HEADER, failure.code.encode())]

@@ -4,7 +4,7 @@ import asyncio
 import json
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from functools import partial
 from http import HTTPStatus
 from pathlib import Path
@@ -35,6 +35,8 @@ from sluice_serving.response import build_parameters, describe_inputs
 from sluice_serving.served_model import ServedModel
 from sluice_serving.settings import RuntimeSettings, load_settings
 
+ADMITTED_HEADER = "x-sluice-admitted"
+"""Set by the gateway if `spec.access` has admitted the caller."""
 CONNECT_SECONDS = 0.5
 MAX_RETRY_SECONDS = 30.0
 """Test requests can have side effects, so the time between them doubles up to this limit."""
@@ -66,14 +68,13 @@ class RelayedModel(ServedModel):
         self._has_sample = "uri" in given.model_fields_set and bool(given.uri)
         self._secret = folder / given.credentials if given.credentials else None
         self._interface = ""
-        self._signs_in = self.server.request.credentials == "Secret"
 
     @override
     async def load(self, folder: Path) -> None:
         """Read the Secret and the sample in `folder`, and start waiting for the server."""
         try:
             self.settings = load_settings(self._extra, name=self.name, environ=os.environ)
-            self.upstream = self._build_upstream(self._read_credentials())
+            self.upstream = Upstream(self.server.url, self._read_credentials())
             self.links = Links(self.server.url)
             sample = folder if self._has_sample else None
             self.relay = await asyncio.to_thread(RelayService, self.server, self.settings, sample)
@@ -109,13 +110,18 @@ class RelayedModel(ServedModel):
             self.upstream.close_idle(0)
             await asyncio.to_thread(self.relay.close)
 
-    def describe_status(self, status: int, *, is_test: bool = False) -> UpstreamError:
+    def signs_in(self, headers: Container[str]) -> bool:
+        """Return whether the Secret replaces the credentials of the caller with these headers."""
+        chosen = self.server.request.credentials
+        return chosen == "Secret" if chosen else ADMITTED_HEADER in headers
+
+    def describe_status(self, status: int, *, signs_in: bool) -> UpstreamError:
         """Return the error for a status without predictions. Callers may cause a rejection."""
         problem = f"responded with HTTP {status}"
         if status in REDIRECTS:
             hint = "redirects are not followed, so correct the URL or the path"
             return UpstreamError(problem, hint=hint, code="UpstreamRedirected")
-        has_secret = (is_test or self._signs_in) and self.upstream.credentials.headers
+        has_secret = signs_in and self.upstream.credentials.headers
         if status == HTTPStatus.UNAUTHORIZED and has_secret:
             hint = "check the credentials in the Secret"
             return UpstreamError(problem, hint=hint, code="UpstreamFailed")
@@ -206,7 +212,7 @@ class RelayedModel(ServedModel):
     async def _send_test(self, body: bytes, read: Callable[[bytes, Reply], Reading]) -> Reading:
         kind = FORM_TYPE.encode() if parse_form(body.decode()) else JSON
         plain = {b"content-type": kind, b"accept": b"*/*", b"user-agent": b"sluice-relay"}
-        headers = list((plain | self.upstream.credentials.headers).items())
+        headers = list(plain.items())
         seconds = self.server.request.timeout_seconds
         method = self.server.request.method
         query, sent = (
@@ -214,9 +220,10 @@ class RelayedModel(ServedModel):
         )
         check = partial(is_streamed, query, sent, reads_body=self.server.reads_body)
         is_stream = check if self.server.is_judged_on_feedback else None
+        target = self.server_path + query
         with Share(RESPONSES) as share:
             reply = await self.upstream.send(
-                method, self.server_path + query, headers, sent, seconds, share, is_stream
+                method, target, headers, sent, seconds, share, is_stream, signs_in=True
             )
         if reply.stream:  # it may never end
             try:
@@ -224,7 +231,7 @@ class RelayedModel(ServedModel):
             finally:
                 reply.stream.release()
         if reply.status not in SUCCESSES:
-            found = self.describe_status(reply.status, is_test=True)
+            found = self.describe_status(reply.status, signs_in=True)
             text = " ".join(reply.body[:MAX_SMALL_BYTES].decode(errors="replace").split())
             text = hide_values(text, body)[:MAX_QUOTED_LENGTH]
             problem = f"{found.problem} {text}".strip()
@@ -242,9 +249,6 @@ class RelayedModel(ServedModel):
             return str(error)
         return ""
 
-    def _build_upstream(self, credentials: Credentials) -> Upstream:
-        return Upstream(self.server.url, credentials, signs_in=self._signs_in)
-
     def _read_credentials(self) -> Credentials:
         return read_credentials(self._secret, self.server.url) if self._secret else Credentials()
 
@@ -252,7 +256,7 @@ class RelayedModel(ServedModel):
         """Keep the current credentials if the Secret is invalid, as it is while being rewritten."""
         try:
             if (found := self._read_credentials()) != self.upstream.credentials:
-                old, self.upstream = self.upstream, self._build_upstream(found)
+                old, self.upstream = self.upstream, Upstream(self.server.url, found)
                 seconds = self.server.request.timeout_seconds
                 asyncio.get_running_loop().call_later(seconds, old.close_idle, 0)
         except SettingsError as error:

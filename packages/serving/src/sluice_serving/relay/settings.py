@@ -18,7 +18,7 @@ class RequestSettings(_Section):
     method: str = "POST"
     server_path: str = ""
     other_paths: tuple[str, ...] = ()
-    credentials: str = "Secret"
+    credentials: str = ""
     example: str = ""
     rows: str = ""
     id: str = ""

@@ -69,8 +69,8 @@ class Upload(NamedTuple):
 class Upstream:
     """Keeps connections to the server. Use it only from the event loop."""
 
-    def __init__(self, url: str, credentials: Credentials, *, signs_in: bool = True) -> None:
-        """Prepare the client. With `signs_in`, it adds the credentials to every request.
+    def __init__(self, url: str, credentials: Credentials) -> None:
+        """Prepare the client.
 
         Raises:
             SettingsError: The URL or the certificates are invalid.
@@ -86,8 +86,7 @@ class Upstream:
         self.answered_at = 0.0
         self._tls = _build_tls(credentials.authority) if self.is_encrypted else None
         self._base = parts.path.rstrip("/").encode()
-        self._own = {b"host": parts.netloc.encode(), **(credentials.headers if signs_in else {})}
-        self._own_lines = b"".join(b"%b: %b\r\n" % pair for pair in self._own.items())
+        self._host = {b"host": parts.netloc.encode()}
         self._limit = read_body_limit()
         self._idle = deque[tuple[float, _Connection]]()
 
@@ -100,13 +99,19 @@ class Upstream:
         seconds: float,
         share: Share,
         is_stream: IsStream | None = None,
+        *,
+        signs_in: bool,
     ) -> Reply:
-        """Send a request to a path below the base URL. `share` accounts for a large response.
+        """Send a request to a path below the base URL, with the credentials if `signs_in`.
+
+        `share` accounts for a large response.
 
         Raises:
             UpstreamError: There is no complete response, or head of a stream, in time.
         """
-        lines = [b"%b: %b\r\n" % pair for pair in headers if pair[0] not in self._own]
+        own = self._host | self.credentials.headers if signs_in else self._host
+        others = (pair for pair in headers if pair[0] not in own)
+        lines = [b"%b: %b\r\n" % pair for pair in (*own.items(), *others)]
         if isinstance(body, Upload):
             lines.append(b"content-length: %d\r\n" % body.length)
         elif body or method in {"POST", "PUT", "PATCH"}:
@@ -116,7 +121,7 @@ class Upstream:
         link = self._take_idle(began) or await self._connect(min(seconds, CONNECT_SECONDS))
         link.set_timeout(began, seconds)
         try:
-            head = b"".join((start, self._own_lines, *lines, b"\r\n"))
+            head = b"".join((start, *lines, b"\r\n"))
             if isinstance(body, Upload):
                 link.start(head, b"", is_stream)
                 await link.upload(body)
