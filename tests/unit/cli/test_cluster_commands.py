@@ -38,6 +38,7 @@ from sluice_kube.resources import (
     CONFIG_MAP,
     DEPLOYMENT,
     GATE_TEMPLATE,
+    JOB,
     MODEL_DEPLOYMENT,
     POD,
     SERVICE,
@@ -60,6 +61,7 @@ from support.cli.forwarded_installation import (
 )
 from support.cli.printed import assert_code, assert_error, assert_line, find_line, find_numbers
 from support.data.people import ERASED, KEPT, build_index
+from support.eventually import eventually
 from support.features.projects import write_package, write_project
 from support.kube.forwarding_api import ADMIN, EXPIRED, build_pod, forwarding_api
 from support.kubeflow.double import kubeflow_double
@@ -289,10 +291,35 @@ def test_an_erasure_reaches_the_scheduled_backups_at_once(trained, ledger, regis
 
 
 @pytest.mark.integration
+@pytest.mark.parametrize(("outcome", "gaps"), [("Complete", 0), ("Failed", 1)])
+def test_a_job_copies_an_erasure_to_the_volume_of_the_backups(trained, ledger, outcome, gaps):
+    schedule_backups(trained, "")
+    objects = trained.api.objects
+
+    def finish_job():
+        (job,) = eventually(lambda: objects.list(JOB, NAMESPACE))
+        assert "client-33" in ledger.read_erasures()
+        status = {"conditions": [{"type": outcome, "status": "True"}]}
+        return objects.replace_status(JOB, {**job, "status": status})
+
+    assert erase(trained, "client-33 --dry-run")["erasure list"]["gaps"] == []
+    assert not objects.list(JOB, NAMESPACE)
+    with ThreadPoolExecutor() as pool:
+        finished = pool.submit(finish_job)
+        receipt = erase(trained, "client-33 --yes")
+
+    assert len(receipt["erasure list"]["gaps"]) == gaps
+    (container,) = finished.result()["spec"]["template"]["spec"]["containers"]
+    command, location, database = container["args"]
+    assert (command, database.partition("=")[0]) == ("copy-erasures", "--ledger")
+    assert {"name": "backups", "mountPath": location} in container["volumeMounts"]
+
+
+@pytest.mark.integration
 @pytest.mark.parametrize(("location", "cause"), [("", "volume"), ("s3://vault/x", "cronjobs")])
 def test_an_erasure_that_a_restore_would_undo_is_partial(trained, ledger, location, cause):
     schedule_backups(trained, location)
-    trained.api.denied["admin"] = {"cronjobs"} if location else set()
+    trained.api.denied["admin"] = {"cronjobs"} if location else {"jobs"}
 
     receipt = erase(trained, "client-32 --yes")
 

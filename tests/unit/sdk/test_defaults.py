@@ -73,7 +73,7 @@ METHODS = {
 """The methods of `Client`, or other names in `sluice`, that do the work of each command."""
 WITHOUT_METHOD = {
     *("ci check", "ci comment", "ci deploy", "console", "demo", "init", "open", "review label"),
-    *("environment image", "task"),
+    *("backup copy-erasures", "environment image", "task"),
 }
 RENAMED = {"features export": {"folder": "to"}, "package": {"output": "answer"}}
 """The option for each argument that has another name."""

@@ -321,6 +321,22 @@ def test_a_restore_repeats_the_erasures_that_followed_its_backup(
         assert [one.kind for one in list_entries(ledger, AuditQuery())] == ["restore", "erasure"]
 
 
+def test_a_restore_repeats_an_erasure_that_no_backup_has_followed(
+    server, installed, target, tmp_path
+):
+    only_ledger, location = ("--skip", "mlflow", "--skip", "buckets"), tmp_path / "backups"
+    with new_site(server, tmp_path / "lost", installed) as lost, lost.open_ledger() as ledger:
+        ledger.append_predictions(answered(f"of-{one}", subject=one) for one in ("eva", "jan"))
+        assert create(lost, location, *only_ledger).returncode == 0
+        ledger.erase_subjects(["eva"])
+        assert backup(lost, "copy-erasures", location, *lost.options[:2]).returncode == 0
+
+    assert "1 subject erased again" in restore(target, location, *only_ledger).stdout
+    with target.open_ledger() as ledger:
+        rows = ledger.read_predictions("churn", 0).predictions
+    assert [one.request_id for one in rows] == ["of-jan"]
+
+
 def test_a_restore_has_each_archived_prediction_once_and_repeats_erasures(
     server, installed, target, tmp_path, monkeypatch
 ):

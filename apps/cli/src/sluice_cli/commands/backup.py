@@ -87,6 +87,21 @@ def create(  # noqa: PLR0913, PLR0917 - each is an option of the command
     backup.create(location, installation, keep, method, output)
 
 
+@app.command("copy-erasures")
+def copy_erasures(
+    location: LocationArgument,
+    ledger: Annotated[
+        str, typer.Option("--ledger", metavar="URL", help="the ledger's database, as for `create`")
+    ],
+) -> None:
+    """Copy the erasure list to the backups. `sluice erase` runs this in a Job if it needs to."""
+    from sluice.services.backup import tasks
+
+    from sluice_cli.output import print_line
+
+    print_line(f"New subjects in the copy: {tasks.copy_erasures(location, ledger)}")
+
+
 @app.command("list")
 def list_backups(
     location: LocationArgument,

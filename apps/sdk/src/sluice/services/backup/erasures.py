@@ -44,10 +44,14 @@ class ErasingStore:
         """Dump the database, and copy its list, which also applies to all earlier backups."""
         contents = self.database.dump(target)
         try:
-            self.copy.extend(self._read_list())
+            self.copy_list()
         except LedgerError as error:
             warn(f"The erasure list was not copied to {self.copy.title}: {error}")
         return contents
+
+    def copy_list(self) -> int:
+        """Bring the copy up to date, and return the number of new subjects."""
+        return self.copy.extend(self._read_list())
 
     def check(self, backup: Backup, file: File) -> None:
         """See `Store`. A damaged list would bring erased subjects back."""

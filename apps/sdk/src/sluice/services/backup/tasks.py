@@ -98,6 +98,12 @@ def create(location: str, installation: Installation) -> Backup:
     return Backup(repository=repository, manifest=manifest, report=inform)
 
 
+def copy_erasures(location: str, ledger: str) -> int:
+    """Add the ledger's erasure list to its copy, and return the number of new subjects."""
+    copy = ListCopy(open_repository(location), f"{location.rstrip('/')}/{FOLDER}")
+    return ErasingStore(LedgerStore(Part.LEDGER, ledger), copy).copy_list()
+
+
 def find(location: str, name: str) -> Backup:
     """Open a backup by its name, or the latest one."""
     return open_backup(open_repository(location), name, inform)

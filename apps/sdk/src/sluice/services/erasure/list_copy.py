@@ -26,10 +26,14 @@ _NOT_COPIED: Final = (
     "{}; a restore before the next backup would undo this erasure, so run a backup now, or pass"
     " --list with another location"
 )
+_UNREACHED: Final = "cannot reach the list's copy: {}"
 
 
 @contextmanager
-def open_copy(erasure: Erasure, on_gap: Callable[[str], None] = warn) -> Iterator[ListCopy | None]:
+def open_copy(
+    erasure: Erasure,
+    on_gap: Callable[[ClusterError], None] = lambda error: warn(_UNREACHED.format(error)),
+) -> Iterator[ListCopy | None]:
     """Yield the configured copy, or else the one beside the state directory or the backups.
 
     Args:
@@ -46,17 +50,17 @@ def open_copy(erasure: Erasure, on_gap: Callable[[str], None] = warn) -> Iterato
         try:
             location = location or resources.enter_context(installation.locate_backups())
         except ClusterError as error:
-            on_gap(f"cannot reach the list's copy: {error}")
+            on_gap(error)
         title = f"{(location or '').rstrip('/')}/{FOLDER}"
         yield ListCopy(open_repository(location), title) if location else None
 
 
 def copy_list(erasure: Erasure) -> Removal:
     """Bring the copy up to date with the ledger's list."""
-    gaps: list[str] = []
-    with open_copy(erasure, lambda reason: gaps.append(_NOT_COPIED.format(reason))) as copy:
+    errors: list[ClusterError] = []
+    with open_copy(erasure, errors.append) as copy:
         if copy is None:
-            return Removal(gaps=tuple(gaps), notes=() if gaps else (_NO_COPY,))
+            return _copy_in_cluster(erasure, errors[0]) if errors else Removal(notes=(_NO_COPY,))
         notes = (f"the copy is in {copy.title}",)
         if erasure.dry_run:
             copy.read()
@@ -64,3 +68,16 @@ def copy_list(erasure: Erasure) -> Removal:
         with open_erasure_ledger(erasure) as ledger:
             assert ledger is not None, "only a dry run has none"
             return Removal(counts={"added": copy.extend(ledger.read_erasures())}, notes=notes)
+
+
+def _copy_in_cluster(erasure: Erasure, error: ClusterError) -> Removal:
+    """Have a Job write to backups that are on a volume. Any other error is a gap."""
+    reason = _UNREACHED.format(error)
+    if error.code == "BackupsOnVolume":
+        try:
+            if not erasure.dry_run:
+                choose_installation(erasure.target).copy_erasures()
+            return Removal(notes=("the copy is on the volume of the backups",))
+        except ClusterError as failure:
+            reason += f", and {failure}"
+    return Removal(gaps=(_NOT_COPIED.format(reason),))

@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
@@ -9,6 +10,7 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Final
 from urllib.parse import urlsplit
+from uuid import uuid4
 
 from sluice_base.environment import (
     PROXY_BYPASS,
@@ -25,6 +27,8 @@ from sluice_kube.resources import (
     CONFIG_MAP,
     CRON_JOB,
     DEPLOYMENT,
+    JOB,
+    MANAGED_BY,
     MODEL_DEPLOYMENT,
     SECRET,
     SERVICE,
@@ -46,6 +50,7 @@ FEATURE_STORE: Final = "sluice-feature-store"
 """The ConfigMap with the online store's URL, or with the Secret that holds it."""
 SELECTOR: Final = "app.kubernetes.io/part-of=sluice"
 STORE_ENDPOINTS: Final = ("AWS_ENDPOINT_URL", "AWS_ENDPOINT_URL_S3", "MLFLOW_S3_ENDPOINT_URL")
+_COPY_SECONDS: Final = 300
 GATEWAY_CONFIG: Final = "sluice-gateway-config"
 """The ConfigMap that names the operator which configures a namespace's gateway."""
 _NAMESPACE: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
@@ -278,20 +283,55 @@ class ClusterServices:
         Raises:
             ClusterError: The backups are on a volume, or the user may not read their settings.
         """
-        jobs = self.api.list(CRON_JOB, self.namespace, selector=f"{SELECTOR},{_PART_LABEL}=backup")
-        pods = (one["spec"]["jobTemplate"]["spec"]["template"]["spec"] for one in jobs)
-        for container in (pod["containers"][0] for pod in pods):
-            _, location, *options = container["args"]
-            if "--skip=ledger" in options:
-                continue
-            if not location.startswith("s3://"):
+        if (pod := self._find_backup_pod()) is None:
+            return ""
+        container = pod["spec"]["containers"][0]
+        if not (location := str(container["args"][1])).startswith("s3://"):
+            raise ClusterError(
+                "the backups are on a volume that only their Job can write", code="BackupsOnVolume"
+            )
+        self._use_backup_store({one["name"]: one for one in container["env"]})
+        return location
+
+    def copy_erasures(self) -> None:
+        """Run the Pod of the scheduled backups once, only to copy the erasure list to their volume.
+
+        Raises:
+            ClusterError: The user may not run a Job, or it has failed.
+        """
+        pod = self._find_backup_pod() or {}
+        container, name = pod["spec"]["containers"][0], f"sluice-erasures-{uuid4().hex[:6]}"
+        _, location, *options = container["args"]
+        database = (one for one in options if one.startswith("--ledger="))
+        container["args"] = ["copy-erasures", location, *database]
+        pod["spec"]["volumes"] = [  # only the verification of a backup needs a claim for /tmp
+            {"name": one["name"], "emptyDir": {}} if "ephemeral" in one else one
+            for one in pod["spec"]["volumes"]
+        ]
+        spec = {"template": pod, "backoffLimit": 1, "ttlSecondsAfterFinished": 3600}
+        spec["activeDeadlineSeconds"] = _COPY_SECONDS
+        metadata = {"name": name, "namespace": self.namespace, "labels": MANAGED_BY}
+        self.api.post(JOB, {"metadata": metadata, "spec": spec})
+        deadline, reached = time.monotonic() + _COPY_SECONDS, set[str]()
+        while "Complete" not in reached:
+            if "Failed" in reached or time.monotonic() > deadline:
                 raise ClusterError(
-                    "the backups are on a volume that only their Job can write",
+                    f"the Job {name} has not succeeded",
+                    hint=f"see `kubectl describe job {name} -n {self.namespace}`",
                     code="BackupsOnVolume",
                 )
-            self._use_backup_store({one["name"]: one for one in container["env"]})
-            return str(location)
-        return ""
+            time.sleep(1)
+            status = (self.api.get(JOB, self.namespace, name) or {}).get("status") or {}
+            reached = {
+                one["type"] for one in status.get("conditions", ()) if one["status"] == "True"
+            }
+
+    def _find_backup_pod(self) -> Object | None:
+        """Return the Pod template of the CronJob that backs up the ledger."""
+        jobs = self.api.list(CRON_JOB, self.namespace, selector=f"{SELECTOR},{_PART_LABEL}=backup")
+        pods = (one["spec"]["jobTemplate"]["spec"]["template"] for one in jobs)
+        own = (one for one in pods if "--skip=ledger" not in one["spec"]["containers"][0]["args"])
+        return next(own, None)
 
     def _use_backup_store(self, settings: Mapping[str, Object]) -> None:
         """Set the variables that the user has not set."""

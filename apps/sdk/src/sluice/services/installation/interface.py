@@ -279,6 +279,10 @@ class Installation(ABC):
         """Return the location of the ledger's scheduled backups, or "" if there are none."""
 
     @abstractmethod
+    def copy_erasures(self) -> None:
+        """Copy the erasure list to backups whose volume `locate_backups` cannot reach."""
+
+    @abstractmethod
     def open_router(self, name: str) -> AbstractContextManager[Router]:
         """Reach the server that routes the requests of a deployment."""
 

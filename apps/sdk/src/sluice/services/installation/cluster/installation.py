@@ -292,6 +292,11 @@ class ClusterInstallation(Installation):
             yield services.open_backups()
 
     @override
+    def copy_erasures(self) -> None:
+        with connect(self._target) as services:
+            services.copy_erasures()
+
+    @override
     def open_router(self, name: str) -> AbstractContextManager[Router]:
         from sluice.services.installation.cluster.gateway import open_gateway
 

@@ -291,6 +291,10 @@ class LocalInstallation(Installation):
         return nullcontext("")
 
     @override
+    def copy_erasures(self) -> None:
+        """Do nothing, because local mode has no scheduled backups."""
+
+    @override
     @contextmanager
     def open_router(self, name: str) -> Iterator[Router]:
         from sluice.services.installation.local.router import find_router, read_example
