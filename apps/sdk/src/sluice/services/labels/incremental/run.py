@@ -181,7 +181,7 @@ def _run(
         )
         floor = min(log.last.floor, find_top_rank(changes.parts))
         oldest = NO_RANK if floor > NO_RANK else changes.oldest
-        staged.add_log(log.read(oldest), progress.list_starts())
+        staged.add_log(log.read(oldest), progress.list_starts(), floor)
         cautious, rejected = floor if progress.may_repeat else NO_RANK, array("Q")
         log.append(staged.find_replaced(cautious, oldest))  # first, in case the run stops halfway
         correct = request.correct or bool(request.watermark)
@@ -194,7 +194,7 @@ def _run(
             before_save=before_save,
             forget=rejected.append,
         )
-        log.append(staged.find_accepted(rejected, floor), floor=NO_RANK)
+        log.append(staged.find_accepted(rejected), floor=NO_RANK)
         store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
     return report

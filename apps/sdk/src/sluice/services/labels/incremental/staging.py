@@ -32,8 +32,6 @@ _REMEMBERED: Final = (
     " (SELECT hash, MAX(entry) AS cancelled FROM log WHERE rank IS NULL GROUP BY 1) USING (hash)"
     " WHERE entry > COALESCE(cancelled, -1))"
 )
-_IS_KNOWN: Final = f"{_HASH} IN (SELECT hash FROM {_REMEMBERED})"
-_UNFINISHED: Final = f"staged JOIN starts ON number = part WHERE {_POSITION} >= start"
 _SURE_ROWS: Final = 100
 """This many labels for row 1, and none for row 0, are taken as proof of one-based rows."""
 
@@ -89,8 +87,14 @@ class StagedRows:
         )
         return not first and (second or 0) >= _SURE_ROWS
 
-    def add_log(self, pages: Iterable[pa.Table], starts: Sequence[int]) -> None:
-        """Store the pages of a `RowLog` and `Progress.list_starts`, for the methods below."""
+    def add_log(self, pages: Iterable[pa.Table], starts: Sequence[int], floor: float) -> None:
+        """Find the rows that a `RowLog` lacks, which the methods below require.
+
+        Args:
+            pages: The log's pages.
+            starts: The result of `Progress.list_starts`. Rows before these positions are not due.
+            floor: The log's floor. The rows up to it are added to the log even if they are not due.
+        """
 
         def number() -> Iterator[pa.RecordBatch]:
             for page in pages:
@@ -101,30 +105,35 @@ class StagedRows:
         schema = LOG_SCHEMA.append(pa.field("entry", pa.int64()))
         self._session.add_batches("log", pa.RecordBatchReader.from_batches(schema, number()))
         self._session.add_table("starts", pa.table({"number": range(len(starts)), "start": starts}))
+        is_old = f"rank <= {_quote(floor)}" if floor > NO_RANK else "FALSE"
+        unlisted = self._session.read(
+            f"FROM (SELECT {_KEY} AS key, {_HASH} AS hash, rank, {_POSITION} AS place,"
+            " place >= start AS is_due FROM staged JOIN starts ON number = part"
+            f" WHERE is_due OR {is_old}) ANTI JOIN {_REMEMBERED} USING (hash)"
+        )
+        self._session.add_batches("unlisted", unlisted)
 
     def find_replaced(self, floor: float, oldest: float) -> Iterator[pa.RecordBatch]:
-        """Return entries that cancel the rows which other versions have replaced in the source.
+        """Yield entries that cancel the rows which other versions have replaced in the source.
 
         A row that has only been deleted stays in the log, because it may be loaded again.
         """
         if not self._logged:
             return
-        changed = f"SELECT {_KEY} FROM {_UNFINISHED} AND rank >= {_quote(floor)}"
+        changed = f"SELECT key FROM unlisted WHERE is_due AND rank >= {_quote(floor)}"
         yield from self._session.read(
-            f"SELECT key, hash, CAST(NULL AS DOUBLE) AS rank FROM {_REMEMBERED}"
-            f" WHERE rank >= {_quote(oldest)} AND hash NOT IN (SELECT {_HASH} FROM staged)"
-            f" AND key IN ({changed} AND NOT {_IS_KNOWN})"
+            f"SELECT key, hash, CAST(NULL AS DOUBLE) AS rank FROM (FROM {_REMEMBERED}"
+            f" SEMI JOIN ({changed}) USING (key) WHERE rank >= {_quote(oldest)})"
+            f" ANTI JOIN (SELECT {_HASH} AS hash FROM staged WHERE {_KEY} IN ({changed}))"
+            " USING (hash)"
         )
 
-    def find_accepted(self, rejected: Sequence[int], floor: float) -> Iterator[pa.RecordBatch]:
-        """Return entries for the submitted rows, and for all others up to the log's floor."""
+    def find_accepted(self, rejected: Sequence[int]) -> Iterator[pa.RecordBatch]:
+        """Yield entries for the rows that the log lacks, except those with a rejected key."""
         keys = pa.array(np.asarray(rejected, np.uint64))
         self._session.add_table("rejected", pa.table({"key": keys}))
-        is_old = f"rank <= {_quote(floor)}" if floor > NO_RANK else "FALSE"
         yield from self._session.read(
-            f"SELECT {_KEY} AS key, {_HASH} AS hash, rank FROM staged JOIN starts ON number = part"
-            f" WHERE ({_POSITION} >= start OR {is_old}) AND NOT {_IS_KNOWN}"
-            f" AND {_KEY} NOT IN (SELECT key FROM rejected) ORDER BY rank"
+            "SELECT key, hash, rank FROM unlisted ANTI JOIN rejected USING (key) ORDER BY rank"
         )
 
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
@@ -138,8 +147,8 @@ class StagedRows:
         """
         part, due = "part", ""
         if self._logged:
-            part = f"IF({_IS_KNOWN}, {SUBMITTED}, part)"
-            due = f" AND place IN (SELECT {_POSITION} FROM {_UNFINISHED} AND NOT {_IS_KNOWN})"
+            part = f"IF({_HASH} IN (SELECT hash FROM unlisted), part, {SUBMITTED})"
+            due = " AND place IN (SELECT place FROM unlisted WHERE is_due)"
         return self._select(
             f'SELECT {_POSITION} AS place, request_id, "row", deployment, rank, {_REMAINDER},'
             f" {part}, label, subject, {_KEY} FROM staged WHERE place >= {start}{due}"
