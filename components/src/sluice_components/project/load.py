@@ -26,7 +26,7 @@ def load_project(path: Path | str) -> Project:
         ProjectError: With a line per problem, in the order of the file, as
             `sluice.yaml:12:1: tagret: 'tagret' is not a key of the project; did you mean 'target'?`
     """
-    return build_project(read_document(Path(path)), Path(path).parent)
+    return build_project(read_document(Path(path), lists_repeated=True), Path(path).parent)
 
 
 def build_project(document: Document, folder: Path) -> Project:
@@ -41,7 +41,10 @@ def build_project(document: Document, folder: Path) -> Project:
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
         sections["features"], unfit = read_function(sections["features"], folder)
-    problems = list(shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]))
+    problems = [
+        *document.repeated,
+        *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
+    ]
     if problems:
         problems = _sort_problems(document, problems)
         raise ProjectError(

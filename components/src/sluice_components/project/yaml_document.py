@@ -64,6 +64,8 @@ class Document:
     values: dict[str, Any]
     shows_lines: bool = True
     """False for a generated text, whose line numbers would mislead the user."""
+    repeated: tuple[Problem, ...] = ()
+    """The repeated keys, if the caller reports them together with other problems."""
 
     def format_problem(self, problem: Problem) -> str:
         """Return the message of a problem, after its position and its key."""
@@ -89,20 +91,22 @@ class Document:
         )
 
 
-def read_document(file: Path) -> Document:
+def read_document(file: Path, *, lists_repeated: bool = False) -> Document:
     """Read a YAML file whose top level is a mapping.
 
     Raises:
         ProjectError: The file cannot be read, or its syntax is wrong.
     """
-    return parse_document(read_text(file), file.name)
+    return parse_document(read_text(file), file.name, lists_repeated=lists_repeated)
 
 
-def parse_document(text: str, name: str, *, shows_lines: bool = True) -> Document:
+def parse_document(
+    text: str, name: str, *, shows_lines: bool = True, lists_repeated: bool = False
+) -> Document:
     """Parse YAML whose top level is a mapping. Messages refer to it by `name`.
 
     Raises:
-        ProjectError: The syntax is wrong, or a key is repeated.
+        ProjectError: The syntax is wrong, or a key is repeated and `lists_repeated` is not set.
     """
     try:
         root, values, repeated = _load(text)
@@ -122,8 +126,10 @@ def parse_document(text: str, name: str, *, shows_lines: bool = True) -> Documen
             "and `source:`; `sluice init` creates an example",
             code="NotAMapping",
         )
-    document = Document(file=name, root=root, values=values, shows_lines=shows_lines)
-    if repeated:
+    document = Document(
+        file=name, root=root, values=values, shows_lines=shows_lines, repeated=tuple(repeated)
+    )
+    if repeated and not lists_repeated:
         repeated.sort(key=lambda one: document.find_position(one.path).line)
         message = "\n".join(map(document.format_problem, repeated))
         raise ProjectError(message, code="InvalidProject", problems=repeated)
