@@ -11,7 +11,7 @@ from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, truth
 
-REQUESTS, IMPORTS = 60, 6
+REQUESTS, IMPORTS = 60, 4
 CLASSES = ("0", "1", "2")
 
 
@@ -70,7 +70,7 @@ class History:
             *(self.insert, self.backfill, self.delete),
             *(self.correct, self.correct_behind_the_watermark, self.correct_in_the_ledger),
         )
-        for change in self.random.choices(changes, k=self.random.randint(2, 6)):
+        for change in self.random.choices(changes, k=self.random.randint(4, 9)):
             change()
         for request, row in self.rows.items() - self.imported.items():
             self.expected[request], self.imported[request] = row[0], row
