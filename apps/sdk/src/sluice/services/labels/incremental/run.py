@@ -71,7 +71,7 @@ class LabelImport:
     deployment: str = ""
     """The deployment of the rows that name none."""
     is_scheduled: bool = False
-    """Whether to record a failure although the import has never worked, because nobody sees it."""
+    """Whether to record a failure although the import has never worked, as on a schedule."""
 
 
 def parse_label_source(keys: Mapping[str, str], encoding: str | None) -> Source:
