@@ -61,7 +61,7 @@ def test_records_are_shipped_when_an_unavailable_ledger_recovers(tmp_path, packa
     eventually(lambda: server.metric("sluice_ledger_ship_errors") > 0)
     away.unlink()  # the server creates the folder at its next attempt
     eventually(lambda: recorded(away / "ledger.db") == once(ids_of("away", 50)), within=30)
-    eventually(lambda: not list((tmp_path / "spool").iterdir()))
+    eventually(lambda: is_shipped(tmp_path / "spool"))
     assert server.metric("sluice_ledger_dropped_total") == 0
     (tmp_path / "damaged").write_text("no prediction\n")
     (tmp_path / "damaged").rename(tmp_path / "spool" / "1.blocks")
@@ -135,9 +135,14 @@ def test_sigkill_loses_only_the_newest_predictions(tmp_path, package, server_of)
     assert all(killed_at - at < KILL_SECONDS for at in load.answered_at[len(kept) - lost :])
 
 
+def is_shipped(spool: Path):
+    """Return whether only the files that count dropped predictions are left."""
+    return {one.suffix for one in spool.iterdir()} <= {".dropped"}
+
+
 def settled(ledger: Path, spool: Path):
     """Return the ledger's contents once the spool is empty."""
-    return recorded(ledger) if not list(spool.iterdir()) else None
+    return recorded(ledger) if is_shipped(spool) else None
 
 
 LIMITED = (

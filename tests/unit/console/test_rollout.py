@@ -96,7 +96,7 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
         laptop.wants("1").until(Phase.HEALTHY)
         assert "Undo by jo" in read()
     assert "unknown" in console.read(ADDRESS)["revision-stable"]
-    console.read(f"{ADDRESS}?attempt=3", 404)
+    console.read(f"{ADDRESS}?attempt=4", 404)  # the broken first model had an attempt of its own
 
 
 @pytest.mark.slow
