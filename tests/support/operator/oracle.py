@@ -124,7 +124,8 @@ class Oracle:
         before, self.status = self.status, body.get("status") or {}
         known = {(past["number"], past["outcome"]) for past in before.get("history", ())}
         for past in self.status.get("history", ()):
-            news = (past["number"], past["outcome"]) not in known and past["number"] > 1
+            is_first = past["number"] == 1 or past.get("code") == "FirstModel"  # nothing judges it
+            news = (past["number"], past["outcome"]) not in known and not is_first
             uri = past["revision"]["uri"]
             if news and past["outcome"] == "Promoted" and uri in self.bad_uris:
                 self.wrong.append(f"v{version}: {uri} was promoted")

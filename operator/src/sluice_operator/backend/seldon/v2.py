@@ -433,6 +433,10 @@ def _experiment(context: RenderContext, routes: Routes) -> DesiredObject | None:
     entry = context.target.deployment
     if context.entry is None and context.seen.requested_routes is None and not context.seen.uris:
         return None
+    stable = context.routing.stable
+    is_left_over = context.entry and stable and context.entry_revision != stable.name
+    if is_left_over and context.seen.requested_routes is None and routes.weights.get(entry):
+        return None  # a new Experiment must not route to the package of a replaced first model
     weights = {entry: 0, **routes.weights}
     mirrored = [name for name in routes.mirror if name not in weights][:1]
     return DesiredObject(
