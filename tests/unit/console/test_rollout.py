@@ -78,6 +78,8 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
         assert "churn/1, is starting" in read()
         laptop.until(Phase.HEALTHY)
         assert read().startswith("churn/1 serves all requests.")
+        corrected = read_page(laptop).attempt.record
+        assert (corrected.number, corrected.is_first_model) == (2, True)
         steps = [{"mirror": {"percent": 50}}, {"approval": {}}, {"setWeight": 100}]
         start(laptop, "2", HEALTHY, steps, [ERRORS], rollback={"bake": "3s"})
         assert "has not processed" in read()

@@ -100,8 +100,9 @@ class AttemptRecord:
     @property
     def is_first_model(self) -> bool:
         """Whether the attempt had no stable model to compare with, and so no steps or gates."""
-        is_baseline = self.is_log_only and any(one.reason == "Adopted" for one in self.decisions)
-        return is_baseline or (self.number <= 1 and not self.stable)
+        reasons = {one.reason for one in self.decisions}
+        is_baseline = self.is_log_only and "Adopted" in reasons
+        return is_baseline or (not self.stable and (self.number <= 1 or "Initializing" in reasons))
 
     @property
     def is_log_only(self) -> bool:
