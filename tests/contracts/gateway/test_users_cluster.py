@@ -112,7 +112,7 @@ def test_users_are_sticky_at_high_model_versions(client):
     assert {len(one) for one in responses} == {1}
     assert set.union(*responses) == {(route, 200) for route in ROUTES["versions"]}
     assert not client.count("versions")["unpinned_set"]
-    assert f"versions-{CANDIDATE}_2" in parse_named_rollouts(client.read_metrics()).labelled
+    assert f"versions-{CANDIDATE}_2" in parse_named_rollouts(client.read_metrics())
 
 
 def test_mlflow_and_kserve_paths_reach_seldon_as_infer_and_are_counted(client):

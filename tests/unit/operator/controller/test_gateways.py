@@ -11,7 +11,6 @@ from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, SELDON_MO
 from sluice_operator.controller.gateway.conditions import LOADED
 from sluice_operator.controller.gateway.delivery import (
     GatewayPod,
-    NamedRollouts,
     parse_named_rollouts,
 )
 from sluice_operator.controller.gateway.gateways import Gateways
@@ -175,7 +174,6 @@ def test_a_rollout_without_a_gateway_has_no_condition_about_users(namespace, spe
     [
         ('{rollout="churn-0b_3",count="named"}', 5, ["NotScraped"]),
         ('{count="named",rollout="churn-0b_3"}', 5, ["NotScraped"]),
-        ('_rollout_churn_0b_3_count_named{prefix="users"}', 5, ["OutdatedGateway"]),
         ('{rollout="churn-0b_3",count="named"}', 0, []),
         ('{rollout="churn-0b_3",count="sticky"}', 5, []),
         ('{rollout="churn-0b_2",count="named"}', 5, []),
@@ -201,7 +199,7 @@ def test_a_gateway_is_not_scraped_until_the_gates_have_its_counts(is_scraped, re
         notify=notified.append,
         has_user_counts=lambda _: is_scraped,
     )
-    watch = UserWatch(lambda: NamedRollouts(labelled=frozenset({"churn-0b_3"})))
+    watch = UserWatch(lambda: frozenset({"churn-0b_3"}))
     gateways._report_users("shop", watch.step({"churn": body}, 0))
     assert [one.reason for one in gateways.build_user_conditions(body)] == reasons
     assert notified == [("shop", "churn")]

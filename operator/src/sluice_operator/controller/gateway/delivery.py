@@ -22,16 +22,6 @@ REFRESH_ANNOTATION = "sluice.dev/refreshed-at"
 TIMEOUT_SECONDS = 2.0
 _DRAINING = "listener_manager.total_filter_chains_draining"
 _NAMED = re.compile(r'^\w*sluice_users\{(?=.*count="named").*rollout="([^"]+)"', re.MULTILINE)
-_NAMED_WITHOUT_LABELS = re.compile(r"^\w*sluice_users_rollout_(\w+)_count_named\b", re.MULTILINE)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NamedRollouts:
-    """The attempts in which gateway Pods have seen a request with a user."""
-
-    labelled: frozenset[str] = frozenset()
-    unlabelled: frozenset[str] = frozenset()
-    """Attempts from Pods of an older chart, which puts them in metric names with `_` for `-`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +70,7 @@ class Delivery:
         """Return the state of each running gateway Pod."""
         return [self._ask(pod) for pod in self._list_running()]
 
-    def find_named_rollouts(self) -> NamedRollouts:
+    def find_named_rollouts(self) -> frozenset[str]:
         """Read the metrics of the Pods. `list_pods` reports those that do not respond."""
         text = ""
         for pod in self._list_running():
@@ -138,12 +128,9 @@ def _reject_older_routes(config: GatewayConfig, secret: Object) -> None:
             )
 
 
-def parse_named_rollouts(metrics: str) -> NamedRollouts:
+def parse_named_rollouts(metrics: str) -> frozenset[str]:
     """Return the attempts with named users in a page of Prometheus metrics."""
-    return NamedRollouts(
-        labelled=frozenset(_NAMED.findall(metrics)),
-        unlabelled=frozenset(_NAMED_WITHOUT_LABELS.findall(metrics)),
-    )
+    return frozenset(_NAMED.findall(metrics))
 
 
 def _build_url(pod: Object, path: str) -> httpx.URL:

@@ -7,7 +7,6 @@ from contextlib import suppress
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object
 
-from sluice_operator.controller.gateway.delivery import NamedRollouts
 from sluice_operator.controller.gateway.hosts import REFRESH_SECONDS, find_split
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.status import ALL_TRAFFIC
@@ -15,13 +14,6 @@ from sluice_operator.rollout.users import USERS_COUNTED, format_rollout_id
 
 NOT_SCRAPED = "NotScraped"
 """The reason while only the gateway's Pods, and not the gates, have seen a named user."""
-_OUTDATED = Condition(
-    type=USERS_COUNTED,
-    status=False,
-    reason="OutdatedGateway",
-    message="the false rollback rate is not guaranteed, because a gateway Pod from an older chart"
-    " keeps users on one revision but cannot count them; upgrade the seldon chart",
-)
 _NOT_SCRAPED = Condition(
     type=USERS_COUNTED,
     status=None,
@@ -34,8 +26,8 @@ _NOT_SCRAPED = Condition(
 class UserWatch:
     """Reads the gateway of one namespace while a rollout splits traffic there."""
 
-    def __init__(self, find_named: Callable[[], NamedRollouts]) -> None:
-        self._find_named, self._named, self._due = find_named, NamedRollouts(), -math.inf
+    def __init__(self, find_named: Callable[[], frozenset[str]]) -> None:
+        self._find_named, self._named, self._due = find_named, frozenset[str](), -math.inf
 
     def step(self, bodies: Mapping[str, Object], now: float) -> dict[str, Condition]:
         """Return the condition of each deployment whose requests name users."""
@@ -48,10 +40,4 @@ class UserWatch:
             self._due = now + REFRESH_SECONDS
             with suppress(ClusterError):  # GatewayReady reports it
                 self._named = self._find_named()
-        found = {}
-        for name, rollout in rollouts.items():
-            if rollout.replace("-", "_") in self._named.unlabelled:
-                found[name] = _OUTDATED
-            elif rollout in self._named.labelled:
-                found[name] = _NOT_SCRAPED
-        return found
+        return {name: _NOT_SCRAPED for name, one in rollouts.items() if one in self._named}
