@@ -431,6 +431,7 @@ def test_labels_may_precede_the_first_start_of_a_local_deployment(cluster, tmp_p
         ("review list churn --context tests --ledger sqlite:///a.db", "--ledger"),
         ("runs -n shop -w build/sluice", "--workspace"),
         ("delete churn --home a -n shop", "--home"),
+        ("rollout list -n shop --home a", "--home"),
         ("ask churn -n shop --url 127.0.0.1:1", "--url"),
         ("package --from m --data d --register a --register-in b -n shop", "--register-in"),
         ("package --from m.pkl --data d -n shop", "--register"),
@@ -445,8 +446,7 @@ def test_contradicting_options_are_a_usage_error(cluster, line, option):
     assert_line(done.stderr, "Error", option)
 
 
-def test_a_released_combination_of_cluster_and_home_still_works_with_a_warning(cluster):
-    assert_message(succeed(cluster, "rollout list -n shop --home a").stderr, "--home")
+def test_a_cluster_overrides_the_state_directory_in_the_environment(cluster):
     assert not succeed(cluster, "rollout list -n shop", SLUICE_HOME="a").stderr
 
 

@@ -139,27 +139,22 @@ def warn_about_workspace(target: Target, line: typer.Context) -> None:
 
 
 def with_target(command: Command) -> Command:
-    """Replace a command's first parameter with the options that select a `Target`.
-
-    Combining a cluster with --home only prints a warning, because scripts may rely on it.
-    """
-    return _add_target(command, tuple(_TARGET), ("home",), is_strict=False)
+    """Replace a command's first parameter with the options that select a `Target`."""
+    return _add_target(command, tuple(_TARGET), ("home",))
 
 
 def with_target_excluding(*local: str, home: bool = True) -> Callable[[Command], Command]:
-    """Like `with_target`, but reject a cluster together with an option that it replaces.
+    """Like `with_target`, but name more options that a cluster replaces and so rejects.
 
     Args:
         local: The names of these options, in addition to --home.
         home: Whether the command has the option --home.
     """
     names = tuple(name for name in _TARGET if home or name != "home")
-    return lambda command: _add_target(command, names, ("home", *local), is_strict=True)
+    return lambda command: _add_target(command, names, ("home", *local))
 
 
-def _add_target(
-    command: Command, names: tuple[str, ...], local: tuple[str, ...], *, is_strict: bool
-) -> Command:
+def _add_target(command: Command, names: tuple[str, ...], local: tuple[str, ...]) -> Command:
     keyword = inspect.Parameter.KEYWORD_ONLY
     own = [one.replace(kind=keyword) for one in inspect.signature(command).parameters.values()][1:]
     # Typer passes the context to only one parameter.
@@ -174,9 +169,7 @@ def _add_target(
         chosen = {name: given.pop(name) for name in names}
         target = Target(**chosen, is_home_given=source != "DEFAULT")
         if problem := _find_conflict(target, line, local):
-            if is_strict:
-                raise typer.BadParameter(problem)
-            typer.echo(f"warning: {problem}", err=True)
+            raise typer.BadParameter(problem)
         command(target, **given)
 
     options = [

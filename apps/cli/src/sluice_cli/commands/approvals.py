@@ -7,7 +7,12 @@ import typer
 from sluice.services.installation.target import Target
 
 from sluice_cli.commands.rollout import NameArgument
-from sluice_cli.options import Output, OutputOption, complete_deployment, with_target_excluding
+from sluice_cli.options import (
+    Output,
+    OutputOption,
+    complete_deployment,
+    with_target,
+)
 
 
 class Role(StrEnum):
@@ -40,7 +45,7 @@ YesOption = Annotated[
 ]
 
 
-@with_target_excluding()
+@with_target
 def approvals(
     target: Target,
     name: Annotated[
@@ -61,7 +66,7 @@ def approvals(
         show_waiting(target, output)
 
 
-@with_target_excluding()
+@with_target
 def approve(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: NameArgument,
@@ -86,7 +91,7 @@ def approve(  # noqa: PLR0913, PLR0917 - each is an option of the command
     decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
 
 
-@with_target_excluding()
+@with_target
 def reject(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: NameArgument,
@@ -108,7 +113,7 @@ def reject(  # noqa: PLR0913, PLR0917 - each is an option of the command
     decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
 
 
-@with_target_excluding()
+@with_target
 def revoke(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: NameArgument,
@@ -137,7 +142,7 @@ def revoke(  # noqa: PLR0913, PLR0917 - each is an option of the command
     decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
 
 
-@with_target_excluding()
+@with_target
 def override(  # noqa: PLR0913, PLR0917 - each is an option of the command
     target: Target,
     name: NameArgument,

@@ -7,7 +7,12 @@ from typing import Annotated
 import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
-from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target_excluding
+from sluice_cli.options import (
+    Output,
+    OutputOption,
+    WorkspaceOption,
+    with_target,
+)
 
 app = typer.Typer(help="Run models with their own library versions.", no_args_is_help=True)
 
@@ -16,7 +21,7 @@ _RegistryOption = Annotated[str, typer.Option("--registry", help="URI of another
 
 
 @app.command()
-@with_target_excluding()
+@with_target
 def create(
     target: Target,
     model: Annotated[str, typer.Argument(help=_MODEL)],
@@ -42,7 +47,7 @@ def create(
 
 
 @app.command()
-@with_target_excluding()
+@with_target
 def image(
     target: Target,
     models: Annotated[list[str], typer.Argument(help=_MODEL)],

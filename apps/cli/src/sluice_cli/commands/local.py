@@ -12,7 +12,7 @@ from sluice_cli.options import (
     WorkspaceOption,
     is_typed,
     report_as_usage,
-    with_target_excluding,
+    with_target,
 )
 
 
@@ -75,7 +75,7 @@ def down(home: HomeOption = HOME) -> None:
     _print("Sluice has stopped" if stop(home) else f"{home}: Sluice is not running")
 
 
-@with_target_excluding()
+@with_target
 def apply(
     target: Target,
     file: Annotated[
@@ -97,7 +97,7 @@ def apply(
             _print(step.text, "yellow" if step.is_warning else None)
 
 
-@with_target_excluding()
+@with_target
 def delete(
     target: Target,
     name: Annotated[

@@ -8,7 +8,13 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, HOME, Target
 
 from sluice_cli.commands.package import ModelArgument
 from sluice_cli.commands.rollout import NameArgument
-from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target_excluding
+from sluice_cli.options import (
+    Output,
+    OutputOption,
+    WorkspaceOption,
+    with_target,
+    with_target_excluding,
+)
 
 app = typer.Typer(
     help="Promote a model to the next stage with the signed result of its rollout.",
@@ -34,7 +40,7 @@ def attest(
 
 
 @app.command()
-@with_target_excluding()
+@with_target
 def export(
     target: Target,
     name: NameArgument,
@@ -56,7 +62,7 @@ def export(
 
 
 @app.command()
-@with_target_excluding()
+@with_target
 def verify(
     target: Target,
     file: Annotated[Path, typer.Argument(help="statement from `sluice stage export`")],
