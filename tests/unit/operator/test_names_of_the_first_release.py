@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 from sluice_operator.api.load import load
-from sluice_operator.judge.update import problem_of, reset_safety, restart_safe, update_all
 from sluice_operator.rollout.decide import RULES
 from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice_operator.rollout.status import Status
@@ -36,12 +35,6 @@ def test_a_document_is_loaded():
 
 def test_a_status_needs_only_the_name_of_its_deployment():
     assert Status(deployment="churn").attempt == 0
-
-
-def test_the_judge_exports_its_documented_names():
-    assert restart_safe is reset_safety
-    assert callable(problem_of)
-    assert callable(update_all)
 
 
 @pytest.mark.parametrize("name", RULES_OF_THE_FIRST_RELEASE)

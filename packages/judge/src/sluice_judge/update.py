@@ -106,10 +106,6 @@ def reset_safety(evidence: Evidence) -> Evidence:
     )
 
 
-restart_safe = reset_safety
-"""The name used in the first release."""
-
-
 def _by_test(gates: Iterable[Judged]) -> dict[GateHypotheses, list[int]]:
     """Return the indexes of the gates, grouped by test."""
     places: dict[GateHypotheses, list[int]] = {}

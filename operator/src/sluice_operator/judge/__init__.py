@@ -1,1 +1,0 @@
-"""Aliases for released names. The statistical tests are in `sluice_judge`."""
