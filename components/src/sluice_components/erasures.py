@@ -8,7 +8,7 @@ from pathlib import Path
 
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.erasure_files import find_local_list, read_folder
-from sluice_ledger.errors import LedgerError, OutdatedServiceError, StoreError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
 
 from sluice_components.errors import SourceError, StoreUnavailableError
@@ -34,8 +34,6 @@ def load_erasures(base: Path | str = ".", url: str = "", token: str = "") -> Era
         url = sqlite_url(Path(os.environ.get("SLUICE_HOME") or Path(base, ".sluice"), "ledger.db"))
     try:
         return _read(url, token) if url else ErasureList()
-    except OutdatedServiceError:
-        return ErasureList()
     except LedgerError as error:
         kind = StoreUnavailableError if isinstance(error, StoreError) else SourceError
         raise kind(f"cannot read the list of erased subjects: {error}", code=error.code) from error

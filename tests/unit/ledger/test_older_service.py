@@ -1,4 +1,4 @@
-"""Tagged predictions reach a ledger service that predates segments, and older spools still ship."""
+"""Records and queries wait for a ledger service that is too old, and older spools still ship."""
 
 import json
 
@@ -31,6 +31,7 @@ class OlderService:
 
     def __init__(self):
         self.kept, self.requests, self.parameters = {}, 0, {}
+        self.unknown = "segments"
 
     def __call__(self, request):
         self.requests += 1
@@ -42,7 +43,7 @@ class OlderService:
             return httpx.Response(415, json={"error": "content-type is not supported"})
         result = {"new": 0, "known": 0, "contradicting": 0, "erased": 0, "refused": []}
         for index, one in enumerate(json.loads(request.content)["records"]):
-            if "segments" in one:
+            if self.unknown in one:
                 reason = "segments: Extra inputs are not permitted"
                 result["refused"].append({"index": index, "reason": reason})
             else:
@@ -58,12 +59,13 @@ def service(monkeypatch):
     return older
 
 
-def test_an_older_service_gets_every_prediction_with_its_subject(service, caplog):
+def test_predictions_with_an_unknown_field_can_be_retried_after_the_upgrade(service):
     with HttpLedger("http://127.0.0.1:1") as ledger:
-        assert ledger.append_predictions([answered("plain"), *expand_blocks([TAGGED])]) == 3
-        assert ledger.append_blocks([TAGGED]) == 0
-    assert service.kept["r", 1]["subject"] == "digest"
-    assert (service.requests, len(caplog.records)) == (3, 1)
+        with pytest.raises(OutdatedServiceError):
+            ledger.append_blocks([TAGGED])
+        service.unknown = ""
+        assert ledger.append_blocks([TAGGED]) == 2
+    assert service.kept["r", 1]["segments"] == {"a/town": "Hof"}
 
 
 def test_a_large_batch_reaches_a_service_that_does_not_accept_columns(service):
@@ -71,16 +73,6 @@ def test_a_large_batch_reaches_a_service_that_does_not_accept_columns(service):
     with HttpLedger("http://127.0.0.1:1") as ledger:
         assert [ledger.append_predictions(batch) for _ in range(2)] == [len(batch), 0]
     assert service.requests == 3
-
-
-def test_segments_are_sent_again_later_because_the_service_may_have_been_upgraded(
-    service, monkeypatch
-):
-    monkeypatch.setattr(http_client, "RETRY_SEGMENTS_SECONDS", 0)
-    with HttpLedger("http://127.0.0.1:1") as ledger:
-        for _ in range(2):
-            ledger.append_blocks([TAGGED])
-    assert service.requests == 4
 
 
 @pytest.mark.usefixtures("service")
@@ -106,9 +98,7 @@ def test_a_spool_writes_untagged_blocks_as_before_and_reads_both_kinds(tmp_path)
     ("query", "argument", "expected"),
     [("", "", "pod"), ("/?namespace=url", "", "url"), ("?namespace=url", "given", "given")],
 )
-def test_the_namespace_is_sent_as_a_parameter_that_an_older_service_ignores(
-    service, monkeypatch, query, argument, expected
-):
+def test_the_namespace_is_sent_as_a_parameter(service, monkeypatch, query, argument, expected):
     monkeypatch.setenv("SLUICE_LEDGER_NAMESPACE", "pod")
     with open_ledger(f"http://127.0.0.1:1{query}", argument) as ledger:
         assert ledger.append_predictions([answered("r")]) == 1

@@ -6,7 +6,7 @@ from itertools import compress
 from typing import Any
 
 import pyarrow as pa
-from sluice_ledger.errors import LedgerError, OutdatedServiceError, StoreError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.input_table import UNFIT_ROW, InputTable, list_subjects
 from sluice_ledger.recorded_inputs import InputBlock, InputStore, is_sampled
 from sluice_ledger.records import Prediction
@@ -28,10 +28,7 @@ class BatchInputRecorder:
         self._layout = find_recorded_columns(package)
         self._keys = [key.name for key in package.views.keys] if package.views else []
         self._dropped, self._problem, self._has_failed = 0, "", False
-        try:
-            self._policy = ledger.read_recording(deployment).policy
-        except OutdatedServiceError:  # the operator reports it
-            self._policy = None
+        self._policy = ledger.read_recording(deployment).policy
 
     def add(self, predictions: Sequence[Prediction], parts: Sequence[pa.StructArray]) -> None:
         """Store the sampled rows, whose columns are the fields of `parts`."""

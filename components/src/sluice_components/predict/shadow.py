@@ -150,8 +150,7 @@ class Shadow:
     def _list_segments(self, package: ModelPackage, ledger: Ledger) -> list[SegmentColumn]:
         """Return the candidate's weight and segment columns, and those that gates request."""
         declared, policy = read_segments(package), None
-        # an older service has no policies, and an outage is reported when the pairs are written
-        with suppress(LedgerError):
+        with suppress(LedgerError):  # an outage is reported when the pairs are written
             policy = read_segment_policy(ledger, self.job.model.deployment, self.candidate.revision)
         names = {*(one.column for one in declared), *(policy.columns if policy else ())}
         known = list_definitions(package.contract, package.profile, declared)
@@ -207,7 +206,7 @@ class Shadow:
         """Store a few bits of the smallest hashes, and warn if other candidates had the same."""
         key, name = self._build_key(DocumentKind.CHALLENGERS, "batches"), self.candidate.revision
         sample = (np.sort(keys)[:_SAMPLE] % 2**20).tolist()
-        with suppress(LedgerError):  # an older service refuses this kind of document
+        with suppress(LedgerError):  # only a warning depends on it
             stored = ledger.get_document(key)
             batches = json.loads(stored.body) if stored else []
             same = {by for by, other in batches if 4 * len({*sample} & {*other}) >= len(sample)}

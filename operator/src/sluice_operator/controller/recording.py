@@ -128,7 +128,7 @@ class RecordingSync:
         ):
             try:
                 yield from check()
-            except Exception:  # noqa: BLE001 - an older service still records inputs
+            except Exception:  # noqa: BLE001 - one failed check must not stop the others
                 _log.debug("%s: cannot check %s", key, kind, exc_info=True)
                 yield from (one for one in before if one.type == kind)
 

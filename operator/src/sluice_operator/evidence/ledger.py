@@ -797,7 +797,7 @@ class LedgerEvidence:
         sent, due = self._retained.get((name, question.gate), (None, now))
         if sent == wanted and now < due:
             return
-        with suppress(LedgerError):  # an older service refuses it; the next pass tries again
+        with suppress(LedgerError):  # the next pass tries again
             request_retention(
                 ledger, name, gate=question.gate, maturity=question.maturity, revisions=revisions
             )
@@ -809,7 +809,7 @@ class LedgerEvidence:
         wanted = (stable, candidate, *question.tagged)
         if question.cursor and self._tagged.get(name) == wanted:
             return
-        with suppress(LedgerError):  # an older service refuses it; the next pass tries again
+        with suppress(LedgerError):  # the next pass tries again
             request_segments(
                 ledger, name, stable=stable, candidate=candidate, columns=question.tagged
             )

@@ -46,7 +46,7 @@ class PairingChecks:
         attempt.is_paired |= _has_labelled_pairs(window)
         if not attempt.is_paired and self._clock() >= attempt.due:
             attempt.due = self._clock() + CHECK_SECONDS
-            with suppress(LedgerError):  # an older service refuses it, and the counts are valid
+            with suppress(LedgerError):  # the counts are valid without an explanation
                 found = ledger.query(attempt.query)
                 is_mirrored = gate.only_copies or attempt.suspected is Unpaired.DIFFERENT_IDS
                 cause = _find_cause(found, is_mirrored=is_mirrored)

@@ -14,7 +14,7 @@ from sluice_core.tally import ReviewRows, TallyQuery
 from sluice_core.types import GateQuery, Window
 from sluice_judge.pairs.reader import ReadPage, read_window
 from sluice_judge.pairs.rows import UNKNOWN_CLASS, PairPage, Values
-from sluice_ledger.errors import LedgerError, OutdatedServiceError
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.pair_log import PairLogPage
@@ -57,9 +57,7 @@ class PairLog:
                 columns=question.by,
             )
             if query not in self._reviewed:
-                self._reviewed[query] = {}
-                with suppress(OutdatedServiceError):
-                    self._reviewed[query] = ledger.query(query).samples
+                self._reviewed[query] = ledger.query(query).samples
             found = self._reviewed[query].get(name_sample(question.stable, rows, positive))
             return _to_arrays(found, tally) if found else None
 

@@ -46,21 +46,19 @@ RECORDING = "/v1/recording"
 INPUTS = "/v1/inputs"
 INPUT_SEARCH = "/v1/inputs/search"
 DROPPED_INPUTS = "/v1/inputs/dropped"
-INPUT_PATHS = (RECORDING, INPUTS, INPUT_SEARCH, DROPPED_INPUTS)
 PREDICTION_LOG = "/v1/prediction-log"
 AUDIT_ENTRIES = "/v1/audit/entries"
 AUDIT_REDACTIONS = "/v1/audit/redactions"
 AUDIT_LOG = "/v1/audit/log"
 AUDIT_CHECKPOINT = "/v1/audit/checkpoint"
-AUDIT_PATHS = (AUDIT_ENTRIES, AUDIT_REDACTIONS, AUDIT_LOG, AUDIT_CHECKPOINT)
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
 NAMESPACE = "namespace"
-"""Query parameter of every endpoint for records and counts. Older services ignore it."""
+"""Query parameter of every endpoint for records and counts."""
 
 JSON = "application/json"
 COLUMNS = "application/vnd.sluice.columns+json"
-"""Predictions as an object with an array or one value per field. Older services reject it."""
+"""Predictions as an object with an array or one value per field."""
 CLOUD_EVENT = "application/cloudevents+json"
 CLOUD_EVENTS = "application/cloudevents-batch+json"
 

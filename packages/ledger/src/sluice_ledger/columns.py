@@ -15,7 +15,7 @@ from sluice_ledger.records import Prediction
 Columns = Mapping[str, list[Any]]
 """The values of each field of `Prediction`, in lists of equal length."""
 OPTIONAL_COLUMN = "row_subject"
-"""It is omitted if it has no value, because older services do not accept it."""
+"""It is omitted if it has no value."""
 _MAX_REPEATED = 128
 
 

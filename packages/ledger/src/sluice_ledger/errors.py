@@ -49,7 +49,7 @@ class Refusal:
     reason: str
     """Field and problem, such as `row: Input should be greater than or equal to 0`."""
     code: str = ""
-    """Stable identifier of the cause. Empty if an older service did not send one."""
+    """Stable identifier of the cause."""
     field: str = ""
     """The first invalid field, or empty if no single field is the cause."""
 

@@ -67,9 +67,12 @@ class HttpAuditLog(ABC):
         self, sequences: Collection[int], *, actor: str, reason: str, subjects: Collection[str] = ()
     ) -> int:
         """See `AuditLog.redact_audit`."""
-        body = {"entries": list(sequences), "actor": actor, "reason": reason}
-        if subjects:  # an earlier service rejects the field, and so deletes nothing
-            body["subjects"] = list(subjects)
+        body = {
+            "entries": list(sequences),
+            "actor": actor,
+            "reason": reason,
+            "subjects": list(subjects),
+        }
         return self._call(
             "POST", api_types.AUDIT_REDACTIONS, api_types.AuditCountOut, json=body
         ).new

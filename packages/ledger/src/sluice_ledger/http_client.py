@@ -6,7 +6,6 @@ transient failure raises `StoreError` and is safe to retry. A permanent rejectio
 
 import copy
 import json
-import logging
 import os
 import time
 from collections import Counter
@@ -43,9 +42,6 @@ from sluice_ledger.http_monitoring import HttpMonitoring, LargeRecord
 from sluice_ledger.monitoring import MAX_BODY_BYTES
 from sluice_ledger.prediction_log import PredictionPage
 from sluice_ledger.queries import (
-    QUERIES,
-    CohortSegmentsQuery,
-    PairedSegmentsQuery,
     Query,
     RequestQuery,
     Result,
@@ -68,7 +64,7 @@ QUERY_TIMEOUT = httpx.Timeout(5.0)
 BATCH = 5_000
 """Records per request. The service accepts more, but smaller requests use less memory."""
 MIN_COLUMN_ROWS = 200
-"""Fewer predictions are sent as records, which every version of the service accepts."""
+"""Fewer predictions are sent as records."""
 RETRY_COLUMNS_SECONDS = 60.0
 _NO_COLUMNS = frozenset({400, 413, 415})
 BODY_BYTES = 4 << 20
@@ -80,29 +76,10 @@ _DISTRUST = "CERTIFICATE_VERIFY_FAILED"
 _UNTRUSTED = f"set {CA_FILE} to a file with the CA that signed the ledger's certificate"
 _TOKEN_ADVICE = f"provide a valid token in {TOKEN_VARIABLE} or in the file at {TOKEN_FILE_VARIABLE}"
 _UNREACHED = "check that the ledger is running and reachable; it is safe to retry"
-_UNKNOWN_DEPLOYMENT = "deployment: Extra inputs are not permitted"
-_UNKNOWN_BY = "by: Extra inputs are not permitted"
-_UNKNOWN_ROW_SUBJECT = "row_subject: Extra inputs are not permitted"
-_UNKNOWN_SEGMENTS = "segments: Extra inputs are not permitted"
-RETRY_SEGMENTS_SECONDS = 60.0
-"""How long segments are omitted after an older service has rejected them."""
-_LACKS = {
-    **dict.fromkeys(api_types.MONITORING_PATHS, "does not support monitoring or review"),
-    **dict.fromkeys((api_types.SERVED, api_types.CHECKS), "does not support feature skew"),
-    **dict.fromkeys(api_types.AUDIT_PATHS, "has no audit log"),
-    **dict.fromkeys(api_types.INPUT_PATHS, "cannot record inputs"),
-    api_types.ERASURE_LIST: "has no erasure list",
-    api_types.PREDICTION_LOG: "does not support reading the prediction log",
-    **{one.path: f"does not support the query {one.path}" for one in QUERIES},
-    PairedSegmentsQuery.path: "does not support segments",
-    CohortSegmentsQuery.path: "does not support segments",
-}
-_UNKNOWN_PATHS = {f"{path}: Not Found; see /v1/openapi.json": lack for path, lack in _LACKS.items()}
-"""The 404 messages of an older service. A proxy or a wrong URL returns a different text."""
+_UNKNOWN_FIELD = "Extra inputs are not permitted"
 _COUNTS = ("new", "known", "contradicting", "erased", "corrected", "unanswered", "unsampled")
 ResponseModel = TypeVar("ResponseModel")
 Record = Prediction | Label | KpiEvent | LargeRecord
-logger = logging.getLogger(__name__)
 
 
 class _BodyTooLargeError(LedgerError):
@@ -185,7 +162,7 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         self._namespace = _parse_namespace(query) if query else namespace
         check_namespace(self._namespace)
         self._token = token
-        self._omits_segments_until = self._sends_rows_until = 0.0
+        self._sends_rows_until = 0.0
         proxy = find_proxy(self._url, os.environ)
         self._via = format_proxy(proxy)
         self._client = httpx.Client(
@@ -387,23 +364,7 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
             )
 
     def _post(self, path: str, chunk: RequestChunk) -> api_types.TakenOut:
-        """Send predictions without their segments if the service is too old to accept them."""
-        if path == api_types.PREDICTIONS and time.monotonic() < self._omits_segments_until:
-            return self._post_lines(path, map(_omit_segments, chunk.lines))
-        first = self._post_lines(path, chunk.lines)
-        if path != api_types.PREDICTIONS or not any(
-            _UNKNOWN_SEGMENTS in one.reason for one in first.refused
-        ):
-            return first
-        if not self._omits_segments_until:
-            logger.warning("%s", self._outdated_error("stores predictions without their segments"))
-        self._omits_segments_until = time.monotonic() + RETRY_SEGMENTS_SECONDS
-        second = self._post_lines(path, map(_omit_segments, chunk.lines))
-        counts = {"new": first.new + second.new, "known": second.known - first.new}
-        return second.model_copy(update=counts)
-
-    def _post_lines(self, path: str, lines: Iterable[str]) -> api_types.TakenOut:
-        body = f'{{"records":[{",".join(lines)}]}}'
+        body = f'{{"records":[{",".join(chunk.lines)}]}}'
         response = self._request(
             "POST", path, content=body, headers={"content-type": api_types.JSON}
         )
@@ -411,17 +372,13 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         if response.status_code != httpx.codes.UNPROCESSABLE_ENTITY:
             self._raise_for_error(response)
         taken = self._parse(response, api_types.TakenOut)
-        if any(_UNKNOWN_ROW_SUBJECT in one.reason for one in taken.refused):
-            raise self._outdated_error("cannot store the subject of a row")
-        if any(one.reason == _UNKNOWN_BY for one in taken.refused):
-            raise self._outdated_error("cannot store the author of a label")
-        if any(_UNKNOWN_DEPLOYMENT in one.reason for one in taken.refused):
-            raise self._outdated_error("cannot store the deployment of a label or an event")
+        if unknown := [one.reason for one in taken.refused if _UNKNOWN_FIELD in one.reason]:
+            raise self._outdated_error(unknown[0])  # the caller must keep these records
         return taken
 
-    def _outdated_error(self, lack: str) -> OutdatedServiceError:
+    def _outdated_error(self, cause: str) -> OutdatedServiceError:
         return OutdatedServiceError(
-            f"{self._url}: the ledger service is older than this client and {lack}",
+            f"{self._url}: the ledger service is older than this client ({cause})",
             hint="upgrade the service, then try again",
         )
 
@@ -472,8 +429,10 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         if response.is_success:
             return
         error = _parse_error(response)
-        if lack := _UNKNOWN_PATHS.get(error.partition(" ")[2]):
-            raise self._outdated_error(lack)
+        # A proxy or a wrong URL returns another text or path.
+        path = response.request.url.path.removeprefix(self._client.base_url.path.rstrip("/"))
+        if error == f"{response.request.method} {path}: Not Found; see /v1/openapi.json":
+            raise self._outdated_error(f"it has no {path}")
         message = (
             f"{response.request.method} {response.request.url.path} on {self._url}{self._via}:"
         )
@@ -528,7 +487,7 @@ def _parse_namespace(query: str) -> str:
 
 
 def _to_dict(record: Record) -> dict[str, Any]:
-    """Convert a record to a dict, omitting empty fields that an older service would reject."""
+    """Convert a record to a dict, without its empty optional fields."""
     plain = {name: getattr(record, name) for name in record.__dataclass_fields__}
     optional = ("deployment",) if isinstance(record, Label | KpiEvent) else ()
     for name in ("correction", "by", "segments", "subject", "row_subject", *optional):
@@ -563,12 +522,6 @@ def _format_segments(block: PredictionBlock) -> Iterable[str]:
         for row in set(rows)
     }
     return map(members.__getitem__, rows)
-
-
-def _omit_segments(line: str) -> str:
-    record = json.loads(line)
-    record.pop("segments", None)
-    return _LINE.encode(record)
 
 
 def _refuse_record(reason: str) -> api_types.TakenOut:

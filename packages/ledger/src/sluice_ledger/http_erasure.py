@@ -14,10 +14,7 @@ _TIMEOUT = httpx.Timeout(300.0, connect=5.0)
 
 
 class HttpErasure(ABC):
-    """The part of `HttpLedger` that erases subjects.
-
-    Each method raises `OutdatedServiceError` if the service has no erasure list.
-    """
+    """The part of `HttpLedger` that erases subjects."""
 
     def erase_subjects(self, subjects: Sequence[str], *, dry_run: bool = False) -> ErasureReport:
         """See `ErasureStore.erase_subjects`."""

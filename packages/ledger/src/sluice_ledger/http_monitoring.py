@@ -35,10 +35,7 @@ LargeRecord = SummaryRecord | ReviewRow | ServedRow
 
 
 class HttpMonitoring(ABC):
-    """The part of `HttpLedger` that the monitor uses.
-
-    Each method raises `OutdatedServiceError` if the service predates monitoring support.
-    """
+    """The part of `HttpLedger` that the monitor uses."""
 
     _url: str
 

@@ -69,7 +69,6 @@ class Ledger(
         Args:
             labels: The ground truth.
             answered_only: Whether to reject labels that have no matching prediction yet.
-                Older services ignore this option.
 
         Raises:
             StoreError: Nothing was stored. A retry may help.

@@ -81,7 +81,7 @@ def request_retention(
 
     Raises:
         StoreError: The request was not written; a retry may help.
-        LedgerError: The service rejected the request, as older versions do.
+        LedgerError: The service rejected the request.
     """
     seconds = min(maturity, LONGEST_MATURITY).total_seconds()
     request = RetentionRequest(maturity_seconds=seconds, revisions=revisions)

@@ -118,7 +118,7 @@ def request_segments(
 
     Raises:
         StoreError: The policy was not written; a retry may help.
-        LedgerError: The service rejected the policy, as older versions do.
+        LedgerError: The service rejected the policy.
     """
     names = tuple(sorted(set(columns)))
     body = SegmentPolicy(defined_by=candidate, columns=names).model_dump_json()
@@ -137,7 +137,7 @@ def read_segment_policy(
 
     Raises:
         StoreError: The policy cannot be read; a retry may help.
-        LedgerError: The service rejected the request, as older versions do.
+        LedgerError: The service rejected the request.
     """
     key = DocumentKey(kind=DocumentKind.SEGMENT_POLICY, deployment=deployment, name=revision)
     document = store.get_document(key)

@@ -216,7 +216,7 @@ class Shipper:
 
 
 def _declare_targets(ledger: Ledger, targets: Sequence[Target]) -> None:
-    """Declare the targets. A permanent rejection, as by an older ledger, is only logged."""
+    """Declare the targets. A permanent rejection is only logged."""
     try:
         ledger.declare_targets(targets)
     except StoreError:

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import orjson
-from sluice_ledger.errors import LedgerError, OutdatedServiceError, StoreError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.input_table import UNFIT_ROW, InputTable, list_subjects
 from sluice_ledger.recorded_inputs import (
     InputBlock,
@@ -103,11 +103,8 @@ class InputRecorder:
                 self._missed += len(served.answered.answer.predictions)
 
     def follow_policy(self, ledger: InputStore) -> None:
-        """Start or stop recording. The operator reports a ledger that is too old for it."""
-        try:
-            policy = ledger.read_recording(self._settings.deployment).policy
-        except OutdatedServiceError:
-            policy = None
+        """Start or stop recording."""
+        policy = ledger.read_recording(self._settings.deployment).policy
         with self._lock:
             self._policy, self.is_active = policy, policy is not None
 

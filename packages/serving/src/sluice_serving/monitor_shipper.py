@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from math import inf
 
-from sluice_ledger.errors import LedgerError, OutdatedServiceError, RefusedError, StoreError
+from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
     DocumentKey,
@@ -37,7 +37,7 @@ REFERENCE_SECONDS = 300.0
 POLICY_SECONDS = 30.0
 LOCAL_POLICY_SECONDS = 1.0
 REFUSED_SECONDS = 60.0
-"""The retry delay after a persistent error, such as a rejection by an older ledger."""
+"""The retry delay after a persistent error, such as a rejected token."""
 logger = logging.getLogger("mlserver.sluice")
 
 
@@ -132,9 +132,9 @@ class MonitorShipper:
         try:
             self._ledger = self._ledger or open_ledger(self._settings.ledger)
             task.run(self._ledger)
-        except Exception as error:
-            if isinstance(error, StoreError) and not isinstance(error, OutdatedServiceError):
-                raise
+        except StoreError:
+            raise
+        except Exception as error:  # noqa: BLE001 - the other tasks must still run
             self._metrics.errors.inc()
             logger.warning("Could not %s, will retry: %s", task.name, escape_line(str(error)))
             task.due = now + REFUSED_SECONDS

@@ -13,7 +13,7 @@ class AuditLog(Protocol):
     """One log per ledger, which retention never shortens.
 
     A view of a namespace appends and reads only that namespace's entries. Each method raises
-    `StoreError` if a retry may help, and `OutdatedServiceError` if the service has no audit log.
+    `StoreError` if a retry may help.
     """
 
     def append_audit(self, events: Iterable[AuditEvent]) -> int:

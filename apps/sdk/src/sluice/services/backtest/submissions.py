@@ -9,7 +9,7 @@ import numpy as np
 from numpy.typing import NDArray
 from pydantic import BaseModel, TypeAdapter
 from sluice_components.backtest.scored_rows import ScoredRows
-from sluice_ledger.errors import LedgerError, OutdatedServiceError
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, MonitoringStore
 
 MAX_KEPT: Final = 200
@@ -48,12 +48,11 @@ def _locate(deployment: str, kind: DocumentKind) -> DocumentKey:
 
 @contextmanager
 def skip_if_untrusted() -> Iterator[None]:
-    """Skip a use of trusted documents that the token does not allow, or a ledger of 0.3 rejects."""
+    """Skip a use of trusted documents that the token does not allow."""
     try:
         yield
     except LedgerError as error:
-        is_refused = error.code in {"Forbidden", "RejectedRequest"}
-        if not (is_refused or isinstance(error, OutdatedServiceError)):
+        if error.code != "Forbidden":
             raise
 
 

@@ -9,7 +9,7 @@ from sluice_components.materialize.erased_keys import read_default_erasures
 from sluice_features.online import OnlineStore
 from sluice_kube.errors import SluiceError
 from sluice_ledger.erasure import ErasureList
-from sluice_ledger.errors import LedgerError, OutdatedServiceError
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import sqlite_url
 
 from sluice.services.installation.choice import choose_installation
@@ -37,7 +37,7 @@ def read_target_erasures(target: Target, store: OnlineStore | None) -> ErasureLi
         with open_named_ledger(target, None, "training") as ledger:
             return ledger.read_erasures()
     except (SluiceError, LedgerError) as error:
-        if isinstance(error, OutdatedServiceError) or error.code in _NO_LEDGER:
+        if error.code in _NO_LEDGER:
             return ErasureList()
         message = f"cannot read the list of erased subjects: {error}"
         raise StoreUnavailableError(message, code=error.code) from error

@@ -13,7 +13,7 @@ from sluice_components.reviews.ledger import iterate_reviews
 from sluice_core.errors import SpecError
 from sluice_core.text import format_count
 from sluice_kube.errors import ClusterError
-from sluice_ledger.errors import LedgerError, OutdatedServiceError
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewReason, ReviewRow
 from sluice_ledger.queries import RolloutQueueQuery
@@ -149,10 +149,7 @@ class ReviewQueue:
         return Text("{}\n{}", summary, self.rollout.describe()) if self.rollout else summary
 
     def _read_rollout(self, deployment: str, *, draws: bool) -> RolloutRows | None:
-        try:
-            page = self.ledger.query(RolloutQueueQuery(deployment=deployment, draws=draws))
-        except OutdatedServiceError:
-            return None
+        page = self.ledger.query(RolloutQueueQuery(deployment=deployment, draws=draws))
         rows = list(page.rows)
         while page.has_more:
             page = self.ledger.query(RolloutQueueQuery(deployment=deployment, cursor=page.cursor))
