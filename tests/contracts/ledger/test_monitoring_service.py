@@ -87,6 +87,15 @@ def test_a_token_allows_only_the_operations_of_its_role(address, holder):
             assert error.value.code == code
 
 
+def test_only_importers_can_read_the_row_hashes_of_an_import(address):
+    rows, failures = (document_key("label-import", name) for name in ("rows", "failures"))
+    with address.ledger("business") as importer, address.ledger("monitor") as monitor:
+        assert [importer.put_document(key, "{}") for key in (rows, rows, failures)] == [1, 1, 1]
+        assert importer.get_document(rows) == monitor.get_document(failures)
+        with pytest.raises(LedgerError, match="403: "):
+            monitor.get_document(rows)
+
+
 @pytest.mark.parametrize(
     ("query", "body", "status"),
     [

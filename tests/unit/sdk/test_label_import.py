@@ -22,7 +22,7 @@ import sluice
 from deltalake import DeltaTable, write_deltalake
 from sluice import SluiceWarning, Submission
 from sluice.services.labels.incremental import query_reader, recent_rows, run, sender
-from sluice.services.labels.incremental.progress import Part
+from sluice.services.labels.incremental.progress import Part, build_key
 from sluice_base.labels import parse_number
 from sluice_cli.commands.ledger import app
 from sluice_ledger.errors import StoreError
@@ -833,7 +833,8 @@ def test_a_new_old_row_is_imported_although_another_is_deleted(any_site, monkeyp
 def forget_rows_below(site, floor):
     """Store the remembered rows as releases did that kept only the latest ones."""
     with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
-        ((body,),) = ledger.execute("SELECT body FROM document WHERE name LIKE '%-recent'")
+        ((name,),) = ledger.execute("SELECT name FROM document WHERE name LIKE '%-recent'")
+        body = site.ledger.get_document(build_key(name)).body
         rows = pq.read_table(pa.BufferReader(b64decode(json.loads(body)["parquet"])))
         pq.write_table(rows.filter(pc.field("rank") >= floor), file := pa.BufferOutputStream())
         body = json.dumps({"parquet": b64encode(file.getvalue()).decode(), "floor": floor})
@@ -936,3 +937,50 @@ def test_reloading_the_newest_rows_does_not_undo_a_manual_correction(any_site):
     any_site.load()
     rewrite(any_site, *rows)
     assert (any_site.load(), any_site.labels) == (Submission(), {0: 0, 1: 1, 2: 1})
+
+
+@pytest.mark.parametrize("interruptions", [1, 2])
+def test_a_resumed_import_keeps_corrections_made_since_its_interruption(
+    any_site, monkeypatch, interruptions
+):
+    rows = [(f"r{n}", 1, 1) for n in range(39)]
+    for count in range(interruptions):
+        rewrite(any_site, *rows[count:])
+        load_interrupted(any_site, monkeypatch, is_stored=False, calls=2)
+    corrected = set(any_site.labels)
+    any_site.ledger.take_labels([truth(f"r{n}", "0", correction=True) for n in corrected])
+    rewrite(any_site, *rows, ("r39", 1, 1))
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", ".* behind the watermark")
+        assert any_site.load() == Submission(new=40 - 10 * interruptions)
+    assert any_site.labels == {n: int(n not in corrected) for n in range(40)}
+
+
+def test_a_row_that_changes_back_after_an_interruption_is_corrected(any_site, monkeypatch):
+    for label in (1, 0, 1):
+        rewrite(any_site, *((f"r{n}", label, 1) for n in range(40)))
+        load_interrupted(any_site, monkeypatch, is_stored=True, calls=3)
+    any_site.load()
+    assert any_site.labels == dict.fromkeys(range(40), 1)
+
+
+def test_the_database_shows_no_hashes_or_watermarks_of_an_import(site):
+    site.add(("r0", 1, 987654321))
+    site.load()
+    with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger:
+        stored = str(ledger.execute("SELECT body FROM document").fetchall())
+    assert [one for one in ("checksum", "parquet", "987654321") if one in stored] == []
+
+
+def test_an_import_does_not_start_again_without_the_key_of_its_progress(site):
+    site.add(("r0", 1, 1))
+    site.load()
+    with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
+        ledger.execute("UPDATE subject_key SET key_hex = NULL")
+    site.fail("SubjectKeyMissing")
+
+
+def test_an_unattended_import_that_has_never_worked_causes_a_condition(site):
+    command = ["label", str(site.path), "--query=typo", f"--home={site.folder}"]
+    assert CliRunner().invoke(app, command).exit_code == 1
+    assert site.problems == ["ImportFailed"]

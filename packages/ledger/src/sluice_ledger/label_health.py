@@ -10,7 +10,7 @@ from pydantic import BaseModel
 from sluice_ledger.aggregate.commit_rows import UnmatchedLabel
 from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
+from sluice_ledger.monitoring import IMPORT_FAILURES, NO_DEPLOYMENT, DocumentKey, DocumentKind
 from sluice_ledger.namespaces import SEPARATOR, qualify
 from sluice_ledger.own_documents import Model, load_document, parse_document, save_document
 from sluice_ledger.sampling import MIN_PROBES, PROBE_RATE, select_probes
@@ -21,7 +21,10 @@ _REPORTED_DAYS: Final = 3
 """How long a problem is reported after it last occurred."""
 _ARRIVALS, _FAILURES = (
     DocumentKey(kind=kind, deployment=NO_DEPLOYMENT, name=name)
-    for kind, name in ((DocumentKind.LATE_LABELS, "days"), (DocumentKind.LABEL_IMPORT, "failures"))
+    for kind, name in (
+        (DocumentKind.LATE_LABELS, "days"),
+        (DocumentKind.LABEL_IMPORT, IMPORT_FAILURES),
+    )
 )
 
 

@@ -17,6 +17,8 @@ PAGE_BYTES: Final = 4 << 20
 SUMMARY_DAYS: Final = 14
 NO_DEPLOYMENT: Final = "(none)"
 """The deployment in the key of a document that is about a whole namespace."""
+IMPORT_FAILURES: Final = "failures"
+"""The name of the document that lists the failed imports of labels."""
 DOCUMENT_DAYS: Final = 400
 """Days to keep a document after the last write or summary, enough for a model run yearly."""
 
@@ -101,6 +103,11 @@ class DocumentKey:
     kind: DocumentKind
     deployment: str
     name: str
+
+    @property
+    def is_private(self) -> bool:
+        """Whether the document has hashes of personal rows, against which a guess can be tested."""
+        return self.kind == DocumentKind.LABEL_IMPORT and self.name != IMPORT_FAILURES
 
     def to_dict(self) -> dict[str, str]:
         """Return the fields as strings, for use as SQL or URL parameters."""

@@ -19,11 +19,11 @@ from sluice_ledger.erasure import (
     list_spellings,
     name_key,
 )
-from sluice_ledger.errors import LedgerError, StoreError
+from sluice_ledger.errors import StoreError
 from sluice_ledger.mentions import Mentions, is_distinctive, mask_listed
 from sluice_ledger.snapshot import Execute
 from sluice_ledger.subject_index import ALL_SERVED, SubjectIndex
-from sluice_ledger.subject_keys import add_key, load_keys
+from sluice_ledger.subject_keys import add_key, build_missing_key_error, load_keys
 from sluice_ledger.traces import Change, Traces
 
 _LIST = "SELECT fingerprint, subject FROM erased_subject"
@@ -178,11 +178,7 @@ def read_list(execute: Execute, secrets: Sequence[str]) -> ErasureList:
     for fingerprint, digest in execute(_LIST, {}):
         digests[fingerprint].add(digest)
     if lost := sorted(digests.keys() & keys.lost):
-        raise LedgerError(
-            f"cannot read the erasure list without the subject key {lost[0]}",
-            hint="add its secret to SLUICE_LEDGER_SUBJECT_KEYS",
-            code="SubjectKeyMissing",
-        )
+        raise build_missing_key_error("the erasure list", lost[0])
     return ErasureList(
         {key: frozenset(digests[name_key(key)]) for key in keys.available},
         frozenset(name for (name,) in execute("SELECT name FROM subject_entity", {})),

@@ -39,6 +39,7 @@ from sluice_ledger.served_rows import SERVED_DAYS
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_inputs import SqlInputs
 from sluice_ledger.sql_served_rows import EXPIRE_SERVED, SqlServedRows
+from sluice_ledger.subject_keys import load_keys
 from sluice_ledger.tags import parse_tags
 from sluice_ledger.validation import check_document, validate_records
 
@@ -190,6 +191,9 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         values = self._locate(key)
         with self._begin_read() as execute:
             rows = execute(GET_DOCUMENT, values)
+            if key.is_private and rows:
+                keys = load_keys(execute, self._secrets, may_write=False)
+                rows = [(keys.decrypt(body), version) for body, version in rows]
         return next((Document(body=body, version=version) for body, version in rows), None)
 
     def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
@@ -197,8 +201,12 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
         check_document(self._name, key, body)
         statement = {None: PUT_DOCUMENT, 0: _CREATE_DOCUMENT}.get(version, _REPLACE_DOCUMENT)
         values = {**self._locate(key), "body": body, "version": version, "now": self._clock()}
-        with self._begin_write() as execute:
-            rows = execute(statement, values)
+        if key.is_private:
+            with self._begin_subjects() as index:
+                rows = index.execute(statement, {**values, "body": index.keys.encrypt(body)})
+        else:
+            with self._begin_write() as execute:
+                rows = execute(statement, values)
         return int(rows[0][0]) if rows else None
 
     def delete_document(self, key: DocumentKey) -> None:

@@ -6,16 +6,21 @@ searched for a known subject. Writers use one key, and lookups use all of them.
 """
 
 import hashlib
+from base64 import b64decode, b64encode
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
 from secrets import token_bytes
 
+from cryptography.hazmat.primitives.ciphers.aead import AESSIV
+
 from sluice_ledger.erasure import KEY_BYTES, apply_key, name_key
+from sluice_ledger.errors import LedgerError
 from sluice_ledger.snapshot import Execute
 
 UNKEYED = "unkeyed"
 """A migration adds this fingerprint if `visit` has unkeyed digests. It expires with them."""
+_ENCRYPTED = "aes-siv:"
 _KEYS = "SELECT fingerprint, key_hex FROM subject_key ORDER BY number"
 _ADD = """
 INSERT INTO subject_key
@@ -42,6 +47,39 @@ class SubjectKeys:
     def list_digests(self, unkeyed: bytes) -> list[bytes]:
         """Return the digest of a subject under each key."""
         return [apply_key(key, unkeyed) for key in self.available]
+
+    def encrypt(self, text: str) -> str:
+        """Encrypt a document. Equal texts give equal results, so its version stays the same."""
+        key = self.available[0]
+        encrypted = _derive_cipher(key).encrypt(f" {text}".encode(), None)  # it must not be empty
+        return f"{_ENCRYPTED}{name_key(key)}:{b64encode(encrypted).decode()}"
+
+    def decrypt(self, stored: str) -> str:
+        """Return the text of a document, which may have been stored without encryption.
+
+        Raises:
+            LedgerError: Its key is neither stored nor among the secrets.
+        """
+        if not stored.startswith(_ENCRYPTED):
+            return stored
+        _, fingerprint, encrypted = stored.split(":")
+        for key in self.available:
+            if name_key(key) == fingerprint:
+                return _derive_cipher(key).decrypt(b64decode(encrypted), None).decode()[1:]
+        raise build_missing_key_error("the progress of a label import", fingerprint)
+
+
+def build_missing_key_error(what: str, fingerprint: str) -> LedgerError:
+    """Return the error for data whose key the ledger no longer has."""
+    return LedgerError(
+        f"cannot read {what} without the subject key {fingerprint}",
+        hint="add its secret to SLUICE_LEDGER_SUBJECT_KEYS",
+        code="SubjectKeyMissing",
+    )
+
+
+def _derive_cipher(key: bytes) -> AESSIV:
+    return AESSIV(hashlib.blake2b(b"document", key=key).digest())
 
 
 def load_keys(execute: Execute, secrets: Sequence[str], *, may_write: bool) -> SubjectKeys:

@@ -1,5 +1,6 @@
 """`sluice ledger`: submit labels and business events for predictions."""
 
+import sys
 from typing import Annotated
 
 import typer
@@ -122,7 +123,12 @@ def label(  # noqa: PLR0913 - one argument for each option
 
         table = run.parse_label_source(parse_source_options(file, source, query), encoding)
         request = run.LabelImport(
-            source=table, watermark=watermark, correct=correct, full=full, deployment=deployment
+            source=table,
+            watermark=watermark,
+            correct=correct,
+            full=full,
+            deployment=deployment,
+            is_scheduled=not sys.stderr.isatty(),
         )
         if every is not None:
             run.import_repeatedly(target, ledger, print_text, request, every)

@@ -11,8 +11,14 @@ from pydantic import BaseModel
 
 from sluice_ledger import api_types
 from sluice_ledger.batch import BatchResult
-from sluice_ledger.errors import RefusedError
-from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow, SummaryRecord
+from sluice_ledger.errors import LedgerError, RefusedError
+from sluice_ledger.monitoring import (
+    IMPORT_FAILURES,
+    DocumentKey,
+    DocumentKind,
+    ReviewRow,
+    SummaryRecord,
+)
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.served_rows import RowCheck, ServedRow
 from sluice_ledger.server import json_items
@@ -230,12 +236,21 @@ def _add_documents(app: FastAPI, service: Service) -> None:
     connection = service.connection
 
     async def allow(request: Request) -> None:
-        asked = request.method, request.query_params.get("kind", "")
-        await require_scope(service, *DOCUMENT_SCOPES.get(asked, (Scope.MONITOR,)))(request)
+        query = request.query_params
+        asked = request.method, query.get("kind", "")
+        scopes = DOCUMENT_SCOPES.get(asked, (Scope.MONITOR,))
+        if asked[1] == DocumentKind.LABEL_IMPORT and query.get("name") != IMPORT_FAILURES:
+            scopes = (Scope.LABEL,)  # see `DocumentKey.is_private`
+        await require_scope(service, *scopes)(request)
 
     @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
     def get_document(key: Key, namespace: Namespace = "") -> api_types.DocumentOut:
-        return api_types.DocumentOut(document=connection.ledger(namespace).get_document(key))
+        try:
+            return api_types.DocumentOut(document=connection.ledger(namespace).get_document(key))
+        except LedgerError as error:
+            if error.code != "SubjectKeyMissing":
+                raise
+            raise HttpError(409, str(error), code=error.code) from error
 
     @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=_ANY_JSON)
     async def put_document(

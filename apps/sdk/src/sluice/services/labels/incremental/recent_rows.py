@@ -4,10 +4,13 @@ The ledger cannot do that: it forgets expired labels, and a person may have corr
 
 The rows form a log, whose full pages never change. An entry has the hash of what a row labels, the
 hash of the whole row, and its rank. An entry without a rank cancels the earlier ones of its row.
+
+A run sends its rows in random order, and appends them by rank at its end. Until then, a journal has
+the entries of each acknowledged batch, from which the next run recovers if this one is interrupted.
 """
 
 from base64 import b64decode, b64encode
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import dropwhile
 from typing import Final
 
@@ -19,7 +22,7 @@ from sluice_components.environment import digest_json
 from sluice_ledger.monitoring import DOCUMENT_DAYS, MonitoringStore
 
 from sluice.services.labels.incremental.progress import NO_RANK, ImportDocument, build_key
-from sluice.services.labels.incremental.staging import LOG_SCHEMA
+from sluice.services.labels.incremental.staging import LOG_SCHEMA, Entry
 
 RECENT_ROWS: Final = 100_000
 """The entries of a page. At up to 32 bytes each, they fit in one document of the ledger."""
@@ -50,11 +53,38 @@ class RowLog:
     """The log of one import. Every method raises `LedgerError` if the ledger is unavailable."""
 
     def __init__(self, ledger: MonitoringStore, name: str) -> None:
-        self._ledger = ledger
+        self._ledger, self._name, self._batches = ledger, name, 0
         self._store = ImportDocument(ledger, f"{name}-recent", RecentRows)
         self.is_new = self._store.is_new
         self.last = self._saved = self._store.loaded
         """A new value takes effect with the next `append`."""
+        self.append(self._read_journal())
+        self.clear_journal()
+
+    def add_to_journal(self, entries: Sequence[Entry]) -> None:
+        """Store the entries of a batch that the ledger has accepted."""
+        if entries:
+            rows = pa.table(list(zip(*entries, strict=True)), schema=LOG_SCHEMA)
+            self._save_batch(self._batches, _encode(rows))
+            self._batches += 1
+
+    def clear_journal(self) -> None:
+        """Empty the journal from its end, so that an interruption leaves no gap in it."""
+        while self._batches:
+            self._batches -= 1
+            self._save_batch(self._batches, "")
+
+    def _save_batch(self, number: int, parquet: str) -> None:
+        body = RecentRows(parquet=parquet).model_dump_json(exclude_defaults=True)
+        self._ledger.put_document(build_key(f"{self._name}-batch-{number}"), body)
+
+    def _read_journal(self) -> Iterator[pa.RecordBatch]:
+        while rows := self._load_page(f"{self._name}-batch-{self._batches}"):
+            self._batches += 1
+            yield from rows.to_batches()
+
+    def _load_page(self, name: str) -> pa.Table:
+        return ImportDocument(self._ledger, name, RecentRows).loaded.to_table()
 
     def renew(self, now: float) -> None:
         """Keep the pages from expiring, and raise the floor above any that already have."""
@@ -72,7 +102,7 @@ class RowLog:
     def read(self, oldest: float) -> Iterator[pa.Table]:
         """Yield the pages, from the first that has a rank of at least `oldest`."""
         for name, _ in dropwhile(lambda page: page[1] < oldest, self.last.pages):
-            yield ImportDocument(self._ledger, name, RecentRows).loaded.to_table()
+            yield self._load_page(name)
         yield self.last.to_table()
 
     def append(self, entries: Iterable[pa.RecordBatch] = (), **changes: float) -> None:

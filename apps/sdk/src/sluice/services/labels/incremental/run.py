@@ -71,7 +71,7 @@ class LabelImport:
     deployment: str = ""
     """The deployment of the rows that name none."""
     is_scheduled: bool = False
-    """Whether to record a failure although the import has never worked, as on a schedule."""
+    """Whether to record a failure although the import has never worked, since it is unattended."""
 
 
 def parse_label_source(keys: Mapping[str, str], encoding: str | None) -> Source:
@@ -97,8 +97,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     address = strip_login(request.source.path)
     options = [request.source.title, request.watermark, request.correct, request.deployment]
     name = digest_json(address)[-16:] + digest_json(options)[-16:]
-    store = ImportDocument(ledger, name, Progress)
-    log = _open_log(ledger, name, request)
+    is_new = False
 
     def record_rejections(report: ImportReport) -> None:
         if count := report.counts["rejected"] + report.counts["contradicting"]:
@@ -109,16 +108,18 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
             report_import(ledger, _REJECTED + name, problem, time.time())
 
     try:
-        report = _run(ledger, request, store, log, record_rejections)
+        store = ImportDocument(ledger, name, Progress)
+        is_new = store.is_new
+        report = _run(ledger, request, store, _open_log(ledger, name, request), record_rejections)
     except Exception as error:
         code = getattr(error, "code", "") or type(error).__name__  # its message may quote data
-        if (request.is_scheduled or not store.is_new) and code != "ConcurrentImport":
+        if (request.is_scheduled or not is_new) and code != "ConcurrentImport":
             problem = f"The import of labels from {address} failed with {code}. See its log"
             with suppress(LedgerError):
                 report_import(ledger, name, problem, time.time())
         raise
     report_import(ledger, name, "", time.time())
-    if store.is_new or request.full:  # only these runs have seen every row
+    if is_new or request.full:  # only these runs have seen every row
         report_import(ledger, _REJECTED + name, "", time.time())
         record_rejections(report)
     _warn_about(report, request.deployment)
@@ -193,8 +194,10 @@ def _run(
             SendOptions(floor=cautious, correct=correct, deployment=request.deployment),
             before_save=before_save,
             forget=rejected.append,
+            remember=log.add_to_journal,
         )
         log.append(staged.find_accepted(rejected), floor=NO_RANK)
+        log.clear_journal()
         store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
     return report

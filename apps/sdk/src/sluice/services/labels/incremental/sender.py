@@ -17,7 +17,7 @@ from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
 from sluice.services.labels.incremental.progress import POSITIONS, ImportDocument, Progress
-from sluice.services.labels.incremental.staging import SUBMITTED, StagedRows
+from sluice.services.labels.incremental.staging import SUBMITTED, Entry, StagedRows
 from sluice.services.labels.outcome_files import parse_label
 from sluice.services.labels.table_file import TableRow
 
@@ -43,6 +43,7 @@ class _Due(NamedTuple):
     rank: float
     key: int
     label: Label
+    versions: list[Entry]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -97,12 +98,14 @@ def send_labels(
     *,
     before_save: Callable[[ImportReport], None],
     forget: Callable[[int], None],
+    remember: Callable[[Sequence[Entry]], None],
 ) -> ImportReport:
     """Submit what the ledger lacks. After a crash, it ignores the batch that is sent again.
 
     Later runs skip the rows before a saved position, so `before_save` must record their problems.
     The caller saves the last position.
-    `forget` receives the key of each label that may have been rejected.
+    `forget` receives the key of each label that may have been rejected, and `remember` the
+    entries of all others, after each batch.
 
     Raises:
         LedgerError: The ledger is unavailable, or another run has started.
@@ -121,30 +124,29 @@ def send_labels(
                 saved.has_rejected |= report.counts["rejected"] > 0
                 saved.skipped = report.counts["skipped"]
                 store.save(saved)
-            _submit(ledger, batch, options.floor, report, forget)
+            rejected = set(_submit(ledger, batch, options.floor, report))
+            for key in rejected:
+                forget(key)
+            before_save(report)
+            remember([entry for one in batch if one.key not in rejected for entry in one.versions])
             batches += 1
     before_save(report)
     return report
 
 
-def _submit(
-    ledger: Ledger,
-    batch: list[_Due],
-    floor: float,
-    report: ImportReport,
-    forget: Callable[[int], None],
-) -> None:
+def _submit(ledger: Ledger, batch: list[_Due], floor: float, report: ImportReport) -> Iterator[int]:
+    """Submit a batch, and yield the key of each label that may have been rejected."""
     if due := [one for one in batch if one.rank >= floor]:
         labels = [one.label for one in due]
         report.add(labels, result := ledger.take_labels(labels))
         is_listed = len(result.refused) == _count_refused(labels, result)
         for at in [one.index for one in result.refused] if is_listed else range(len(due)):
-            forget(due[at].key)
+            yield due[at].key
     if old := [one for one in batch if one.rank < floor]:
         labels = [replace(one.label, correction=False) for one in old]
         report.add_old(labels, result := ledger.take_labels(labels, answered_only=True))
         for refusal in (one for one in result.refused if one.code != _NO_PREDICTION):
-            forget(old[refusal.index].key)
+            yield old[refusal.index].key
 
 
 def _count_refused(labels: Sequence[Label], result: BatchResult) -> int:
@@ -160,11 +162,11 @@ def _select_due(
 ) -> Iterator[_Due]:
     now, deployment, correct = time.time(), options.deployment, options.correct
     for (position, request, row, own), versions in groupby(rows, itemgetter(0, 1, 2, 3)):
-        rank, part, label, subject, key, rival, count = _pick_newest(versions, sent)
+        rank, part, label, subject, key, rival, entries = _pick_newest(versions, sent)
         if position < sent[part]:
             continue
         if not (request and label):
-            report.counts["empty"] += count
+            report.counts["empty"] += len(entries)
             continue
         found = None
         if rival:
@@ -190,23 +192,23 @@ def _select_due(
                 deployment=deployment,
             )
         if found:
-            yield _Due(position, rank, key, found)
+            yield _Due(position, rank, key, found, entries)
         else:
             forget(key)
 
 
 def _pick_newest(
     versions: Iterator[tuple[Any, ...]], sent: Mapping[int, int]
-) -> tuple[float, int, str, str, int, str, int]:
-    """Return the rank, part, label, subject and key, a label that ties, and the number of rows."""
-    _, request, _, _, rank, remainder, part, label, subject, key = next(versions)
-    rival, count = "", 1
-    for *_, other_rank, other_remainder, other_part, other, _, _ in versions:
-        count += 1
+) -> tuple[float, int, str, str, int, str, list[Entry]]:
+    """Return the rank, part, label, subject and key, a label that ties, and all rows' entries."""
+    _, request, _, _, rank, remainder, part, label, subject, key, hashed = next(versions)
+    rival, entries = "", [(key, hashed, rank)]
+    for *_, other_rank, other_remainder, other_part, other, _, _, other_hash in versions:
+        entries.append((key, other_hash, other_rank))
         if (other_rank, other_remainder) == (rank, remainder) or not request:
             part, label = min(part, other_part, key=sent.__getitem__), label or other
             rival = other if other and not labels_agree(label, other, ()) else rival
-    return rank, part, label, subject, key, rival, count
+    return rank, part, label, subject, key, rival, entries
 
 
 def _parse(

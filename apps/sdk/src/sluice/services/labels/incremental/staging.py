@@ -4,7 +4,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 import numpy as np
 import pyarrow as pa
@@ -17,6 +17,8 @@ from sluice.services.labels.incremental.progress import NO_RANK, POSITIONS, Part
 
 SUBMITTED: Final = -1
 LOG_SCHEMA: Final = pa.schema([("key", pa.uint64()), ("hash", pa.uint64()), ("rank", pa.float64())])
+Entry: TypeAlias = tuple[int, int, float]
+"""A row of `LOG_SCHEMA`."""
 _MEMORY_BYTES: Final = 256 << 20
 _KEY: Final = 'HASH(request_id, "row", deployment)'
 _REMAINDER: Final = (
@@ -139,8 +141,8 @@ class StagedRows:
     def iterate(self, start: int) -> Iterator[tuple[Any, ...]]:
         """Yield the rows from a position, at least of the labels that have a new version.
 
-        Each has its position, ID, row, deployment, rank, remainder, part, label, subject and key.
-        The part of a row in the log is `SUBMITTED`.
+        Each has its position, ID, row, deployment, rank, remainder, part, label, subject, key
+        and hash. The part of a row in the log is `SUBMITTED`.
 
         Gates decide during an import, so the order is random. The versions of one label are
         adjacent, with the newest first.
@@ -151,8 +153,8 @@ class StagedRows:
             due = " AND place IN (SELECT place FROM unlisted WHERE is_due)"
         return self._select(
             f'SELECT {_POSITION} AS place, request_id, "row", deployment, rank, {_REMAINDER},'
-            f" {part}, label, subject, {_KEY} FROM staged WHERE place >= {start}{due}"
-            " ORDER BY 1, 2, 3, 4, 5 DESC, 6 DESC"
+            f" {part}, label, subject, {_KEY}, {_HASH} FROM staged"
+            f" WHERE place >= {start}{due} ORDER BY 1, 2, 3, 4, 5 DESC, 6 DESC"
         )
 
     def _select(self, query: str) -> Iterator[tuple[Any, ...]]:
