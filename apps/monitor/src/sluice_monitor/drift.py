@@ -9,7 +9,7 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_core.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
 from sluice_core.api.monitor import Monitor
-from sluice_package.bins import CategoryBins, NumberBins
+from sluice_package.bins import NEW, Bins, CategoryBins, NumberBins
 from sluice_package.reference import CONFIDENCE, Reference
 from sluice_package.summary import Summary
 from sluice_package.variation import Swings
@@ -273,7 +273,12 @@ class DriftChecker:
                 " Retrain the model, or extend monitor.ignoreColumns"
             )
             return Finding(signal=signal, alarm=None, reason="NoProfile", message=message)
-        note += self._format_proven() + self._format_seasonal(state) + self._format_uncompared()
+        bins = self._reference.inputs
+        uncompared = [name for name in bins if name not in ignored and _is_blind(bins[name])]
+        note += self._format_proven() + self._format_seasonal(state)
+        note += (
+            bool(uncompared) * f"; only missing values are checked in {format_names(uncompared)}"
+        )
         if harmless := [one for one in inputs if one.informational]:
             message = (
                 f"{format_drift(harmless)}. This is not an alarm, because the model hardly depends"
@@ -281,8 +286,9 @@ class DriftChecker:
                 f" predictions is proven{note}"
             )
             return Finding(signal=signal, alarm=False, reason=INFORMATIONAL, message=message)
-        message = f"No input has drifted ({len(names - ignored)} checked){note}"
-        return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message)
+        count = len(names - ignored) - len(uncompared)
+        message = f"No input has drifted ({count} checked)" if count else "No values are compared"
+        return Finding(signal=signal, alarm=False, reason="AsInTraining", message=message + note)
 
     def _format_proven(self) -> str:
         names = [name for name, test in self._tests[Part.INPUTS].items() if test.proven_counts]
@@ -298,18 +304,6 @@ class DriftChecker:
             "; without `time` in sluice.yaml, only missing, unseen and rare values raise an alarm"
             f" for inputs that vary widely: {names}"
         )
-
-    def _format_uncompared(self) -> str:
-        """List the inputs whose values are not in the profile, such as free text."""
-        columns = self._reference.contract.input.columns
-        names = [
-            column.name
-            for column in columns
-            if isinstance(bins := self._reference.inputs.get(column.name), CategoryBins)
-            and not (bins.categories or bins.groups)
-            and column.name not in self._spec.ignore_columns
-        ]
-        return f"; only missing values are checked in {format_names(names)}" if names else ""
 
     def _judge_refusals(self, state: DriftState) -> Finding:
         signal, column = Signal.REFUSED_ROWS, state.columns[Part.REFUSED][""]
@@ -354,6 +348,13 @@ def _mark_seasonal(
         return answers
     is_known = any(one.has_drifted for one in state.columns[Part.ANSWERS].values())
     return tuple(one.model_copy(update={"seasonal": one.alarm and is_known}) for one in answers)
+
+
+def _is_blind(bins: Bins) -> bool:
+    """Return whether all values fall into one bin, as timestamps, IDs and personal text do."""
+    if isinstance(bins, NumberBins):
+        return False
+    return not (bins.categories or bins.groups) or bins.counts[NEW] == sum(bins.counts[NEW:])
 
 
 def _get_counts(summary: Summary) -> Mapping[Part, Mapping[str, Sequence[int]]]:

@@ -36,7 +36,7 @@ from sluice_package.imported.description import (
 )
 from sluice_package.imported.flavours import SourceModel
 from sluice_package.imported.model import ImportedModel, shape_rows
-from sluice_package.layout import COMPILED, MODEL, OBJECTIVE, SPELLINGS
+from sluice_package.layout import COMPILED, MODEL, OBJECTIVE, SPELLINGS, VARIATION
 from sluice_package.model_loader import format_exception
 from sluice_package.objective import (
     Goal,
@@ -46,7 +46,9 @@ from sluice_package.portable.session_inputs import Columns
 from sluice_package.predictor import Predictions
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
+from sluice_package.text_baseline import learn_texts
 from sluice_package.thread_warnings import ignore_warnings
+from sluice_package.variation import Variation
 
 from sluice_components.compile import compile_model
 from sluice_components.credentials import strip_login
@@ -271,6 +273,8 @@ def _package(
         metrics = measure_quality(model, contract, rows, units, request.objective, notes)
     hidden = [*sample.free_texts, *request.personal]
     profile = build_profile(contract, rows, found.expected, hidden)
+    if texts := learn_texts(rows, contract.input, profile, request.personal):
+        write_atomically(to / VARIATION, Variation(texts=texts).model_dump_json().encode())
     with _explain_outdated():
         objective = build_objective(model, contract, profile, rows, request.objective)
     if objective.weight:  # report a misspelled column now, instead of in the first backtest

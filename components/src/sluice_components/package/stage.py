@@ -38,6 +38,7 @@ from sluice_package.reference import Reference
 from sluice_package.schema import Schema
 from sluice_package.seal import seal
 from sluice_package.segments import Segments
+from sluice_package.text_baseline import learn_texts
 
 from sluice_components.compile import compile_model
 from sluice_components.dataset import read_frame, summarize_table
@@ -100,8 +101,10 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     rows = select_profiled_columns(train, contract)
     profile = profile_frame(rows, hide_texts(contract.profiled, project.features.text))
     profile = profile.model_copy(update={"answers": inputs.found.answers})
-    reference = Reference.from_profile(contract, profile)
+    texts = learn_texts(rows, contract.input, profile)
+    reference = Reference.from_profile(contract, profile).with_texts(texts)
     variation = measure_variation(reference, inputs.model, train, project.time)
+    variation = variation.model_copy(update={"texts": texts})
     write_atomically(to / VARIATION, variation.model_dump_json().encode())
     write_atomically(to / SPELLINGS, canonical_json(_describe_spellings(project, inputs.origin)))
     _write_findings(inputs.found, to)

@@ -17,6 +17,7 @@ from sluice_package.arrays import Values, factorize, find_missing
 from sluice_package.buckets import bucket_range
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.number_sketch import NumberSketch
+from sluice_package.words import measure_unfamiliar
 
 QUANTILES: Final = (0.002, 0.01, 0.025, 0.05, *np.arange(1, 10) / 10, 0.95, 0.975, 0.99, 0.998)
 """Quantiles for bin edges. They are denser in the tails, where a shift of a few rows stands out."""
@@ -47,6 +48,10 @@ class NumberBins(BaseModel):
     """Inclusive lower edge of each bin, in ascending order."""
     counts: tuple[int, ...]
     """Training rows per bin. There are two more bins than edges."""
+    is_text: bool = Field(default=False, exclude_if=lambda value: not value)
+    """Whether the values are texts, which are counted by their share of unfamiliar words."""
+    words: frozenset[int] = Field(default=frozenset(), exclude=True)
+    """The familiar words, needed only for counting."""
 
     @classmethod
     def from_sketch(cls, sketch: NumberSketch) -> Self:
@@ -84,19 +89,26 @@ class NumberBins(BaseModel):
 
     def assign(self, values: Values) -> NDArray[np.intp]:
         """Return the bin of each value."""
-        numbers = _to_numbers(values)
+        numbers = self._to_numbers(values)
         places = np.searchsorted(self.edges, numbers, side="right") + 1
         return np.where(np.isfinite(numbers), places, MISSING)
 
     def count(self, values: Values) -> Counts:
         """Count the values per bin. Comparing with each edge is much faster than `assign`."""
-        numbers = _to_numbers(values)
+        numbers = self._to_numbers(values)
         starts = (np.finfo(np.float64).min, *self.edges, np.inf)
         if len(numbers) <= MAX_SORTED_VALUES:
             finite = np.diff(np.sort(numbers).searchsorted(starts))
         else:
             finite = -np.diff([np.count_nonzero(numbers >= start) for start in starts])
         return np.array([len(numbers) - finite.sum(), *finite], dtype=np.int64)
+
+    def _to_numbers(self, values: Values) -> NDArray[np.float64]:
+        if self.is_text:
+            return measure_unfamiliar(values, self.words)
+        if hasattr(values, "to_numpy"):
+            return values.to_numpy(dtype=np.float64, na_value=np.nan)
+        return np.asarray(values, dtype=np.float64)
 
 
 class CategoryCounts(NamedTuple):
@@ -212,12 +224,6 @@ def _select_common(seen: dict[str, int]) -> tuple[str, ...]:
     ranked = sorted(seen, key=lambda name: (-seen[name], name))
     behind = seen[ranked[MAX_CATEGORIES]] if ranked[MAX_CATEGORIES:] else int(1 in seen.values())
     return tuple(name for name in ranked if seen[name] > behind + LEAD_DEVIATIONS * behind**0.5)
-
-
-def _to_numbers(values: Values) -> NDArray[np.float64]:
-    if hasattr(values, "to_numpy"):
-        return values.to_numpy(dtype=np.float64, na_value=np.nan)
-    return np.asarray(values, dtype=np.float64)
 
 
 @lru_cache(maxsize=4096)  # the monitor names every bin at each check

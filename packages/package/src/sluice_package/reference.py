@@ -3,6 +3,7 @@
 The process that runs the model stores it in the ledger, so the monitor needs no access to packages.
 """
 
+from collections.abc import Mapping
 from typing import Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -18,6 +19,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType
 from sluice_package.segments import SegmentPerformance, read_segments
+from sluice_package.text_baseline import TextBaseline
 from sluice_package.variation import Variation
 
 PREDICTION: Final = "prediction"
@@ -35,9 +37,9 @@ class Reference(BaseModel):
     rows: int
     """Number of training rows."""
     inputs: dict[str, Bins]
-    """Bins of each profiled input. Timestamps and free text track only missing values."""
+    """Bins of each profiled input. Timestamps and personal text track only missing values."""
     training_inputs: dict[str, tuple[int, ...]] = Field(default_factory=dict)
-    """Counts of the training rows themselves, for inputs whose bins expect new categories."""
+    """Counts of the training rows themselves, for inputs whose bins expect new values."""
     answers: dict[str, Bins] = Field(default_factory=dict)
     """Bins of `PREDICTION` and `CONFIDENCE` on the hold-out, if the package has them."""
     importances: dict[str, float] = Field(default_factory=dict)
@@ -80,22 +82,30 @@ class Reference(BaseModel):
             answers={name: build_bins(one) for name, one in said.items() if one and one.count},
         )
 
+    def with_texts(self, texts: Mapping[str, TextBaseline]) -> Self:
+        """Return the reference with the bins of these free-text inputs."""
+        inputs = self.inputs | {name: one.bins for name, one in texts.items()}
+        own = self.training_inputs | {name: one.own_counts for name, one in texts.items()}
+        return self.model_copy(update={"inputs": inputs, "training_inputs": own})
+
     @classmethod
     def from_package(cls, package: ModelPackage) -> Self:
         """Build the full reference from a package."""
-        variation = package.read(VARIATION) if VARIATION in package.manifest.files else "{}"
+        stored = package.read(VARIATION) if VARIATION in package.manifest.files else "{}"
+        variation = Variation.model_validate_json(stored)
         views = package.views.views if package.views else ()
         known = {
             "digest": package.digest,
             "importances": _read_importances(package),
             "time": _read_time_input(package),
-            "variation": Variation.model_validate_json(variation),
+            "variation": variation.model_copy(update={"texts": {}}),
             "performance": read_holdout_performance(package),
             "objective": read_objective(package),
             "segments": {one.column: one.holdout for one in read_segments(package)},
             "views": {name: view.digest for view in views for name in view.features},
         }
-        return cls.from_profile(package.contract, package.profile).model_copy(update=known)
+        reference = cls.from_profile(package.contract, package.profile)
+        return reference.with_texts(variation.texts).model_copy(update=known)
 
 
 def build_bins(sketch: NumberSketch | CategorySketch, kind: ColumnType | None = None) -> Bins:

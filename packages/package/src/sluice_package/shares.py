@@ -97,11 +97,14 @@ def _score_numbers(bins: NumberBins) -> list[tuple[str, NDArray[Any]]]:
     filled = np.where(places == MISSING, 0, bins.counts) / sum(bins.counts[1:])
     below = np.cumsum(filled)
     scores = [("missing", places == MISSING)]
-    for last, text in enumerate(bins.edge_texts, 1):
+    texts = [f"{edge:.0%} unfamiliar words" for edge in bins.edges]
+    for last, text in enumerate(texts if bins.is_text else bins.edge_texts, 1):
         if below[last] <= 1 / 2:
             scores.append((f"below {text}", (places != MISSING) & (places <= last)))
         else:
             # Edges are inclusive, which matters for a probability of exactly 1.
-            name = "at least 1" if bins.edges[last - 1] == 1 else f"above {text}"
+            name = f"at least {text}" if bins.edges[last - 1] == 1 else f"above {text}"
             scores.append((name, places > last))
+    if bins.is_text:
+        scores[1:] = [(f"texts with {name}", score) for name, score in scores[1:]]
     return [*scores, (MEAN_RANK, np.where(places == MISSING, 1 / 2, below - filled / 2))]

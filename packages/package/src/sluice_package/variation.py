@@ -13,6 +13,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from sluice_package.arrays import Values
 from sluice_package.bins import MISSING, Bins, NumberBins
 from sluice_package.shares import Deviations, Floats, Shares
+from sluice_package.text_baseline import TextBaseline
 
 HOUR: Final = 3600.0
 DAY: Final = 24 * HOUR
@@ -45,6 +46,8 @@ class Variation(BaseModel):
 
     A model is more confident about rows that it has learned, and that is not drift.
     """
+    texts: dict[str, TextBaseline] = Field(default_factory=dict, exclude_if=lambda one: not one)
+    """The baselines of free text. A reference has them as bins instead."""
 
 
 class Timeline:
