@@ -178,6 +178,22 @@ def test_silence_is_an_alarm_and_makes_drift_unknown(model):
     assert model.endings == ["Recovered"]
 
 
+def test_one_silence_has_one_incident_whatever_is_promoted_meanwhile(model):
+    model.apply(maxSilence="5m")
+    model.serve(2)
+    model.wait(6)
+    model.promote("v2")
+    model.wait(2)
+    assert model.endings == ["Open"]
+    model.act("Close")
+    model.promote("v3")
+    model.wait(2)
+    assert model.endings == ["Dismissed"]
+    model.serve(3)
+    model.wait(7)
+    assert model.endings == ["Dismissed", "Open"]
+
+
 def test_an_old_model_is_a_minor_alarm(model):
     model.apply(maxAge="3m")
     model.serve(14)

@@ -34,6 +34,8 @@ MAX_RELAPSE: Final = timedelta(days=8)
 _CONSEQUENCES: Final = {Signal.ANSWER_DRIFT, Signal.DECAY, Signal.LABEL_SHIFT, Signal.KPI_DECLINE}
 """Signals that can follow a change of the inputs, sometimes weeks later."""
 _DRIFTS: Final = frozenset({Signal.INPUT_DRIFT, Signal.ANSWER_DRIFT})
+_OF_DEPLOYMENT: Final = frozenset({Signal.OVERRIDE, Signal.SILENCE})
+"""Signals that say nothing about the stable revision, and so outlast a promotion."""
 _RECOVERED: Final = ". No longer in alarm: "
 _MAX_HEADLINE: Final = 400
 """The characters of a summary that leave room for the names of what has recovered."""
@@ -59,11 +61,11 @@ def list_uncovered(latest: Incident | None, seen: Observation) -> tuple[Finding,
 
 
 def _list_dismissed(incident: Incident | None, revision: str) -> tuple[Cause, ...]:
-    """Return the dismissals that apply to a revision. An override outlasts a promotion."""
+    """Return the dismissals that apply to a revision."""
     if incident is None:
         return ()
     is_same = incident.spec.revision == revision
-    return tuple(c for c in incident.status.dismissed if is_same or c.signal == Signal.OVERRIDE)
+    return tuple(c for c in incident.status.dismissed if is_same or c.signal in _OF_DEPLOYMENT)
 
 
 def advance(incident: Incident, previous: Incident | None, seen: Observation) -> IncidentStatus:
@@ -73,6 +75,9 @@ def advance(incident: Incident, previous: Incident | None, seen: Observation) ->
         status = status.model_copy(update={"dismissed": drop_ended(status.dismissed, seen.found)})
         status = status.model_copy(update={"model": seen.deployment.model})
         seen = replace(seen, found=hide_known(seen.found, status.dismissed))
+    elif any(one.signal is Signal.SILENCE and one.is_over for one in seen.found.findings):
+        others = tuple(one for one in status.dismissed if one.signal != Signal.SILENCE)
+        status = status.model_copy(update={"dismissed": others})
     if status.state is not IncidentState.CLOSED:
         status = _follow(status, incident.spec.revision, previous, seen)
         section = next(iter(status.signals), "signals")
@@ -123,7 +128,7 @@ def _follow(
         return _close(status, "Superseded", message, seen.now)
     if revision == deployment.previous or not deployment.stable.name:
         return _end_replaced_alarms(_take_alarms(status, seen), seen)
-    if revision != deployment.stable.name and not _is_only_override(status, seen):
+    if revision != deployment.stable.name and not _outlasts_promotion(status, seen):
         message = f"{deployment.stable.uri} was promoted and replaced {revision}"
         return _close(status, "Replaced", message, seen.now)
     if _has_new_fault(status, seen) or has_further_decay(status, seen.found, seen.now):
@@ -139,9 +144,8 @@ def _find_new_override(status: IncidentStatus, seen: Observation) -> Finding | N
     return next((one for one in news if one.signal is Signal.OVERRIDE), None)
 
 
-def _is_only_override(status: IncidentStatus, seen: Observation) -> bool:
-    """Return whether the incident outlasts a promotion, which is what an override is for."""
-    return {*status.signals, *(one.signal for one in seen.found.alarms)} == {Signal.OVERRIDE}
+def _outlasts_promotion(status: IncidentStatus, seen: Observation) -> bool:
+    return {*status.signals, *(one.signal for one in seen.found.alarms)} <= _OF_DEPLOYMENT
 
 
 def _has_new_fault(status: IncidentStatus, seen: Observation) -> bool:
