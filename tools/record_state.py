@@ -33,7 +33,6 @@ from sluice_ledger.batch import digest_user
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.local_mode.package_digests import require_same_package
 from sluice_operator.rollout.replay import status_to_json
 from sluice_package.environment.store import STORE_VARIABLE, name_interpreter
 from sluice_package.package import ModelPackage
@@ -164,9 +163,6 @@ def _write_environment(folder: Path, scratch: Path) -> Any:
     os.environ[STORE_VARIABLE] = str(folder / "store")
     package = ModelPackage.open(shutil.copytree(import_package(scratch), folder / "package"))
     python = name_interpreter(package, make_interpreter(scratch / "old", 1))
-    laptop = shared.LabelledLaptop.at(scratch / "digests").wants("1").until(Phase.HEALTHY)
-    require_same_package(lambda _: package.folder, laptop.home)(laptop.status.stable)
-    shutil.copytree(laptop.home.root / "digests", folder / "digests")
     return str(python)
 
 

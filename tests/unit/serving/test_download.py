@@ -1,9 +1,12 @@
 """The init container of the Kubernetes backend, against a real S3 server."""
 
 import json
+from pathlib import Path
 
 import pytest
 from sluice_package.digest import MANIFEST
+from sluice_package.layout import CONTRACT
+from sluice_package.manifest import read_manifest
 from sluice_serving.download import (
     DownloadError,
     download_package,
@@ -11,6 +14,7 @@ from sluice_serving.download import (
     read_credentials,
     write_settings,
 )
+from support.local.world import region_package
 from support.servers.object_store import KEY, SECRET, object_store
 
 pytestmark = pytest.mark.integration
@@ -74,11 +78,42 @@ def test_the_short_forms_of_rclone_are_accepted(tmp_path, parameters, options):
     assert mount(tmp_path, {"s3": f"parameters: {parameters}"}) == options
 
 
-def test_after_a_reboot_the_package_is_not_downloaded_again(store, tmp_path, monkeypatch):
+@pytest.fixture
+def package(store, tmp_path, monkeypatch):
+    """Provide a stored package, which `main` downloads for a revision without a digest."""
+    region_package(folder := tmp_path / "source", knows_rare=True)
+    for file in filter(Path.is_file, folder.rglob("*")):
+        store.put("models", f"real/{file.relative_to(folder)}", file.read_bytes())
     mount(tmp_path, store.environment)
-    options = [f"--{name}=a" for name in ("deployment", "revision", "digest", "ledger")]
-    options += ["--uri=s3://models/churn/1", f"--credentials={tmp_path / 'keys'}"]
+    options = [f"--{name}=a" for name in ("deployment", "revision", "ledger")]
+    options += ["--digest=", "--uri=s3://models/real", f"--credentials={tmp_path / 'keys'}"]
     monkeypatch.setattr("sys.argv", ["download", str(tmp_path), *options])
+    return read_manifest(folder)
+
+
+def test_only_the_pinned_package_is_accepted(package, tmp_path, monkeypatch):
+    monkeypatch.setenv("SLUICE_PINS", json.dumps({"a": (other := f"sha256:{'a' * 64}")}))
+    with pytest.raises(SystemExit, match=f"^error: .*{other} was expected"):
+        main()
+    monkeypatch.setenv("SLUICE_PINS", json.dumps({"a": package.digest, "b": other}))
+    main()
+    written = json.loads((tmp_path / "model-settings.json").read_text())
+    assert written["parameters"]["extra"]["digest"] == package.digest
+
+
+def test_a_package_that_changed_during_the_download_is_downloaded_again(package, store, tmp_path):
+    store.put("models", f"real/{CONTRACT}", b"{}")
+    with pytest.raises(SystemExit, match=f"^error: .*{CONTRACT}"):
+        main()
+    store.put(
+        "models", f"real/{CONTRACT}", content := (tmp_path / "source" / CONTRACT).read_bytes()
+    )
+    main()
+    assert (tmp_path / "package" / CONTRACT).read_bytes() == content
+
+
+@pytest.mark.usefixtures("package")
+def test_after_a_reboot_the_package_is_not_downloaded_again(tmp_path):
     main()
     (tmp_path / "keys" / "AWS_SECRET_ACCESS_KEY").write_text("revoked")
     main()

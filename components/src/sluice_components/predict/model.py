@@ -2,7 +2,7 @@
 
 import logging
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import UTC, datetime
 from functools import partial
@@ -12,6 +12,7 @@ from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Command, Text
+from sluice_core.types import parse_pins
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
 from sluice_package.package import ModelPackage
@@ -34,12 +35,8 @@ _REQUEST_METRICS: Final = frozenset({"ErrorRate", "LatencyExceedance", "Rejectio
 _log = logging.getLogger(__name__)
 
 
-def choose_stable(deployment: Object, digests: Mapping[str, str] | None = None) -> ModelChoice:
+def choose_stable(deployment: Object) -> ModelChoice:
     """Return the stable revision of a ModelDeployment.
-
-    Args:
-        deployment: The stored object.
-        digests: The required digests of the revisions whose status has none, by name.
 
     Raises:
         UnknownModelError: The deployment has no stable revision yet.
@@ -60,7 +57,7 @@ def choose_stable(deployment: Object, digests: Mapping[str, str] | None = None) 
     anchor = _find_anchor(deployment) if tried else None
     waiting = (one for one in status.get("gates", ()) if "wait" in one and not one.get("samples"))
     idle = (one["name"] for one in waiting if one["metric"] in _REQUEST_METRICS)
-    choose = partial(choose_revision, status=status, digests=digests)
+    choose = partial(choose_revision, status=status)
     return choose(stable).model_copy(
         update={
             "deployment": name,
@@ -73,14 +70,12 @@ def choose_stable(deployment: Object, digests: Mapping[str, str] | None = None) 
     )
 
 
-def choose_revision(
-    revision: Object, status: Object, digests: Mapping[str, str] | None = None
-) -> ModelChoice:
+def choose_revision(revision: Object, status: Object) -> ModelChoice:
     """Return the model that a revision in a deployment's status serves."""
     # a revision created before aliases were tracked may name an alias that has since moved
     name, pinned = revision["name"], (status.get("registry") or {}).get("pinned", ())
     served = (one.get("uri") or one["source"] for one in pinned if one["name"] == name)
-    digest = revision.get("digest") or (digests or {}).get(name, "")
+    digest = revision.get("digest") or parse_pins(status.get("identities", ())).get(name, "")
     return ModelChoice(uri=next(served, revision["uri"]), digest=digest, revision=name)
 
 

@@ -23,6 +23,11 @@ def retry_annotation(
     return routing.preparing_since.isoformat() if name in seen.failed_now else held
 
 
+def find_digest(target: DeploymentTarget, routing: DesiredTraffic, revision: Revision) -> str:
+    """Return the digest that a revision's servers must require, or "" while none is known."""
+    return routing.pin(revision).digest or target.registered.get(revision.name, "")
+
+
 def choose_secret(
     target: DeploymentTarget,
     routing: DesiredTraffic,

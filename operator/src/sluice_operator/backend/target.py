@@ -49,6 +49,8 @@ class DeploymentTarget:
     """The revisions on either backend, whose settings a move carries over."""
     candidate: str = ""
     """The name of the candidate in the stored status."""
+    registered: Mapping[str, str] = field(default_factory=dict)
+    """The registry's digest for the newest revision, which is known before any server starts."""
 
 
 def build_target(

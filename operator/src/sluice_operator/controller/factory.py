@@ -159,7 +159,8 @@ class SharedClients:
         """Return the backend of one deployment."""
         key, uid = (namespace_of(body), name_of(body)), body["metadata"]["uid"]
         target = build_target(*key, uid, spec, self.ledger_url)
-        target = replace(target, ledger_token=self.ledger_token)
+        registered = self.registry.get_registered(key)
+        target = replace(target, ledger_token=self.ledger_token, registered=registered)
 
         def resolve(revision: Revision) -> str:
             moved = backend.read_sources().get(revision.name)

@@ -69,6 +69,7 @@ class EngineInputs:
 
     routing: DesiredTraffic
     preparing_since: datetime | None
+    pins: Mapping[str, str]
     serving: ServingStatus
     versions: tuple[str, ...]
     """The resource versions of the deployment's objects."""
@@ -258,6 +259,7 @@ class ObjectMemory(Memory):
         return EngineInputs(
             routing=routing,
             preparing_since=routing.preparing_since,
+            pins=routing.pins,
             serving=self.result.seen.serving,
             versions=tuple(
                 body["metadata"]["resourceVersion"] for owned in watched for body in owned

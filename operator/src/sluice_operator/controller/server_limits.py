@@ -45,7 +45,15 @@ def describe_exposure(spec: Spec, status: Status) -> tuple[Condition, ...]:
 
 
 def describe_identity(status: Status, serving: ServingStatus) -> tuple[Condition, ...]:
-    """Return whether the loaded revisions that have an identity still have their models."""
+    """Return whether the revisions that have an identity still have their models."""
+    if text := next(_list_refusals(status, serving), ""):
+        return (
+            Condition(type=MODEL_UNCHANGED, status=False, reason=PACKAGE_REPLACED, message=text),
+        )
+    return _describe_loaded(status, serving)
+
+
+def _describe_loaded(status: Status, serving: ServingStatus) -> tuple[Condition, ...]:
     loaded = [
         one
         for one in status.routing.revisions
@@ -70,6 +78,22 @@ def describe_identity(status: Status, serving: ServingStatus) -> tuple[Condition
         message = f"No {what} is known of {', '.join(one.name for one in unknown)}"
         return (build(status=None, reason="NoIdentity", message=message),)
     return (build(status=True, reason="SameIdentity", message="No URL shows another model"),)
+
+
+def _list_refusals(status: Status, serving: ServingStatus) -> Iterator[str]:
+    """Yield the pinned revisions whose new servers have refused another package.
+
+    Only the error `DigestMismatch` quotes the required digest.
+    """
+    routing = status.routing
+    for one in routing.revisions:
+        causes = serving.failed.get(one.name, ""), serving.waiting.get(one.name, ""), serving.limit
+        digest = routing.pin(one).digest
+        if digest != one.digest and any(f"{digest} was expected" in cause for cause in causes):
+            yield (
+                f"{one.uri} no longer has the package {digest} of {one.name}, so no new server"
+                f" loads it; {RESTORE_PACKAGE}. To roll out the new package, set spec.model.digest"
+            )
 
 
 def _has_identity(status: Status, revision: Revision) -> bool:

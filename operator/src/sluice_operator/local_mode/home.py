@@ -57,7 +57,7 @@ PENDING_AUDIT = "audit-pending"
 REJECTED = "rejected"
 """The folder with the packages that each deployment has rolled back; see `rejected_packages`."""
 DIGESTS = "digests"
-"""The folder with the digest of each revision's package; see `package_digests`."""
+"""The folder in which earlier releases kept each revision's digest; see `package_digests`."""
 RETENTION = "retention-days"
 """The file with the ledger's retention period. Without it, predictions are never deleted."""
 MAX_RETENTION_DAYS = 3650
@@ -125,11 +125,6 @@ class Home:
         make_private(self.root, KNOWN_FILES)
         for name in ("objects", "spool", "logs"):
             (self.root / name).mkdir(exist_ok=True)
-
-    def read_digests(self) -> dict[str, str]:
-        """Return the digest of the package that each revision without one in its spec served."""
-        files = (self.root / DIGESTS).glob("[!.]*")
-        return {file.name: file.read_text(errors="replace") for file in files}
 
     def read_retention(self) -> timedelta | None:
         """Return how long the ledger keeps predictions, or None if there is no limit.

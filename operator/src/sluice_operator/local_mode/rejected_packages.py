@@ -5,11 +5,11 @@ from pathlib import Path
 
 from sluice_base.errors import CodedError
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.types import Revision
+from sluice_core.types import Revision, parse_pins
 from sluice_package.manifest import read_manifest
 
 from sluice_operator.backend.local.model_servers import Resolve
-from sluice_operator.local_mode.home import DIGESTS, REJECTED, Home
+from sluice_operator.local_mode.home import REJECTED, Home
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.rejections import needs_lookup, rejects_model
 from sluice_operator.rollout.status import Status
@@ -46,15 +46,16 @@ class RejectedPackages:
 
     def _record(self, folder: Path, status: Status) -> None:
         for attempt in status.history:
-            if rejects_model(status, attempt) and (name := self._name_file(attempt.revision)):
+            if rejects_model(status, attempt) and (name := _name_file(status, attempt.revision)):
                 folder.mkdir(parents=True, exist_ok=True)
                 (folder / name).touch()
         served = filter(None, (*status.promoted, status.stable))
         for revision in (one for one in served if one.name not in status.rejected):
-            if name := self._name_file(revision):
+            if name := _name_file(status, revision):
                 (folder / name).unlink(missing_ok=True)
 
-    def _name_file(self, revision: Revision) -> str:
-        file = self._home.root / DIGESTS / revision.name
-        digest = revision.digest or (file.read_text(errors="replace") if file.exists() else "")
-        return digest.partition(":")[2]
+
+def _name_file(status: Status, revision: Revision) -> str:
+    return (revision.digest or parse_pins(status.identities).get(revision.name, "")).partition(":")[
+        2
+    ]

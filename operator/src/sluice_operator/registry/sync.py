@@ -1,6 +1,7 @@
 """Decouples reconcile passes from the registry. Two background threads make all requests."""
 
 import logging
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -8,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
+from sluice_core.api.scalars import DIGEST
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.types import Revision
@@ -15,6 +17,7 @@ from sluice_core.types import Revision
 from sluice_operator.registry.alias_poller import AliasPoller, Lookup, Subscription
 from sluice_operator.registry.follow import ResolvedSpec, await_tags, follow_alias
 from sluice_operator.registry.interface import Key, ModelRegistry
+from sluice_operator.registry.mlflow_server import DIGEST_TAG
 from sluice_operator.registry.outcomes import find_rejection
 from sluice_operator.registry.report import build_report, mark_reported
 from sluice_operator.registry.report_writer import ReportWriter
@@ -42,6 +45,7 @@ class RegistrySync:
         self._poller = AliasPoller(registry) if registry else None
         self._writer = ReportWriter(registry) if registry and not read_only else None
         self._known: dict[Key, RegistryStatus] = {}
+        self._registered: dict[Key, dict[str, str]] = {}
 
     def resolve(self, key: Key, spec: Spec, status: Status, known: RegistryStatus) -> ResolvedSpec:
         """Return the spec with its alias resolved, and its version's rejection. Never blocks."""
@@ -63,6 +67,8 @@ class RegistrySync:
             subscription = Subscription(alias=version, digest=spec.model.digest, known=None)
             lookup = self._poller.subscribe(key, subscription)
             resolved = await_tags(spec, status, known, lookup)
+            if lookup and re.fullmatch(DIGEST, digest := lookup.tags.get(DIGEST_TAG, "")):
+                self._registered[key] = {wanted.name: digest}
         else:
             lookup, resolved = None, ResolvedSpec(spec=spec, known=known)
             if self._poller:
@@ -102,9 +108,14 @@ class RegistrySync:
             return known.version.source
         return next((one.source for one in known.pinned if one.name == revision.name), "")
 
+    def get_registered(self, key: Key) -> dict[str, str]:
+        """Return `DeploymentTarget.registered`."""
+        return self._registered.get(key, {})
+
     def forget(self, key: Key) -> None:
         """Drop the state of a deployment that was deleted or belongs to another replica."""
         self._known.pop(key, None)
+        self._registered.pop(key, None)
         for part in (self._poller, self._writer):
             if part is not None:
                 part.forget(key)

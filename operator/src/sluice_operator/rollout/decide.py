@@ -127,7 +127,7 @@ def apply_rules(spec: Spec, status: Status, seen: Observation) -> Decision:
     after = keep_rollback_targets(status, end_stale_preview(result.status), seen)
     after = set_standby(spec, status, after, seen)
     return Decision(
-        status=_set_epoch(status, remember_identities(after, seen.serving)),
+        status=_set_epoch(status, remember_identities(after, seen.serving, seen.rules)),
         events=result.events,
         requeue_after=_find_requeue_delay(status, result.status),
         rule=_describe_rule(result),

@@ -1,13 +1,14 @@
 """Remembers the model that each revision first had at its URL or URI, and detects another one.
 
 A server's own version is certain. Answers to probes are not, because live features can change them.
-The version of a package is its digest. Its second part is the digest to which an undo may return,
-because the same URI can be rolled out again with other files.
+The version of a package is its digest, which every engine then requires of the revision's servers.
+A former stable revision repeats it as the second part, which a new attempt does not clear.
 """
 
 from dataclasses import replace
 
 from sluice_core.phase import Phase
+from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Revision, ServingStatus
 
 from sluice_operator.rollout.status import Status
@@ -21,15 +22,30 @@ def get_identity(status: Status, revision: Revision) -> Identity:
     return known.get(revision.name, "").partition("#")[::2]
 
 
-def remember_identities(status: Status, serving: ServingStatus) -> Status:
-    """Keep the identity of each revision that can get traffic. A new rollout starts without one."""
+def remember_identities(status: Status, serving: ServingStatus, rules: int) -> Status:
+    """Keep the identity of each revision that can get traffic, and of each package in the history.
+
+    A new attempt starts without one, unless its package has been stable.
+    """
     if not (status.identities or serving.identities):
         return status
     loaded = (status.stable, status.candidate, status.previous, status.standby)
+    former = [status.undo_target, status.earlier_undo_target]
+    earlier: list[Revision | None] = []
+    if rules >= PROOF_RULES:
+        former += (one for one in status.promoted if not one.server)
+        earlier = [status.anchor, *(one.revision for one in status.history)]
     kept = set()
-    for one in filter(None, (*loaded, status.undo_target, status.earlier_undo_target)):
-        remember = _remember_server if one.server else _remember_package
-        if any(parts := remember(status, one, _get_current(serving, one))):
+    for one in filter(
+        None, (*loaded, *former, *(one for one in earlier if one and not one.server))
+    ):
+        current = _get_current(serving, one)
+        parts = (
+            _remember_server(status, one, current)
+            if one.server
+            else _remember_package(status, one, current, was_stable=one in former)
+        )
+        if any(parts):
             kept.add(f"{one.name}={'#'.join(parts)}")
     return replace(status, identities=tuple(sorted(kept)))
 
@@ -41,15 +57,16 @@ def _remember_server(status: Status, revision: Revision, current: Identity) -> I
     return version or current[0], digest or current[1]
 
 
-def _remember_package(status: Status, revision: Revision, current: Identity) -> Identity:
+def _remember_package(
+    status: Status, revision: Revision, current: Identity, *, was_stable: bool
+) -> Identity:
     served, former = get_identity(status, revision)
-    is_target = revision in (status.undo_target, status.earlier_undo_target)
     if revision == status.candidate and not status.going_back:
         return "" if status.phase is Phase.PREPARING else served or current[0], former
     if revision == status.stable:
         return served or current[0], "" if status.phase is Phase.HEALTHY else former
     served = former or served or current[0]
-    return served, served if is_target else ""
+    return served, served if was_stable else ""
 
 
 def describe_change(

@@ -23,6 +23,7 @@ from sluice_core.types import (
     Revision,
     UserTraffic,
     Verdict,
+    parse_pins,
 )
 from sluice_judge.backtest import count_labels
 from sluice_judge.evidence import Evidence
@@ -429,7 +430,10 @@ class Status:
             return DesiredTraffic(epoch=self.epoch)
         if self.stable is None:
             return DesiredTraffic(
-                stable=self.candidate, epoch=self.epoch, preparing_since=self._preparing_since
+                stable=self.candidate,
+                epoch=self.epoch,
+                preparing_since=self._preparing_since,
+                pins=parse_pins(self.identities),
             )
         return DesiredTraffic(
             stable=self.stable,
@@ -443,6 +447,7 @@ class Status:
             preparing_since=self._preparing_since,
             attempt=self.attempt,
             testers=self._testers,
+            pins=parse_pins(self.identities),
         )
 
     @property

@@ -1,8 +1,9 @@
 """Immutable value types shared by all packages of the operator. No I/O."""
 
 import operator
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import cached_property
@@ -19,6 +20,7 @@ from sluice_core.rules_version import CURRENT_RULES
 from sluice_core.tally import ModelObjective, ReviewQuery, Tally, TallyQuery, Unpaired
 
 _TOO_FEW = "TooFewServers"
+_PIN = re.compile(r"([^=]+)=#?(sha256:[0-9a-f]{64})")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,6 +42,11 @@ class Revision:
     def is_external(self) -> bool:
         """Whether Sluice knows this revision only from logs."""
         return self.server is not None and not self.server.is_relayed
+
+
+def parse_pins(identities: Iterable[str]) -> dict[str, str]:
+    """Return the digest of each revision's first package, from `status.identities`."""
+    return {found[1]: found[2] for found in map(_PIN.match, identities) if found}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -83,6 +90,14 @@ class DesiredTraffic:
     """Number of the attempt. The gateway counts users from scratch in each one."""
     testers: tuple[str, ...] = field(default=(), repr=False)
     """Clients or users whose requests go to the candidate, and count for no gate."""
+    pins: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """See `parse_pins`. A new pin moves no traffic, so it starts no epoch."""
+
+    def pin(self, revision: Revision) -> Revision:
+        """Return the revision with the digest that its servers must require, if one is known."""
+        if revision.digest or revision.server or revision.name not in self.pins:
+            return revision
+        return replace(revision, digest=self.pins[revision.name])
 
     @cached_property
     def revisions(self) -> tuple[Revision, ...]:

@@ -1,7 +1,8 @@
 """`python -m sluice_serving.download FOLDER` prepares a folder for the launcher.
 
 The Kubernetes backend runs it as an init container, so that the model's own code never sees the
-keys of a Secret. The server verifies the package afterwards.
+keys of a Secret. It verifies the package, so that Kubernetes retries a download during which the
+files changed.
 """
 
 import argparse
@@ -24,6 +25,7 @@ from pydantic import BaseModel
 from sluice_base.errors import CodedError
 from sluice_base.masking import hide_passwords
 from sluice_package.digest import MANIFEST
+from sluice_package.package import ModelPackage
 
 from sluice_serving.asgi.settings import ModelParameters, read_settings
 from sluice_serving.mlflow_artifacts import SCHEME, copy_artifacts
@@ -177,7 +179,10 @@ def main() -> None:
         if arguments.server:
             _prepare_relay(arguments, options, given)
         else:
+            pins = json.loads(os.environ.get("SLUICE_PINS") or "{}")
+            given["digest"] = given["digest"] or pins.get(given["revision"], "")
             download_package(arguments.uri, folder / PACKAGE, options)
+            ModelPackage.open(folder / PACKAGE, given["digest"] or None)
             write_settings(folder, given)
     except CodedError as error:
         sys.exit(f"error: {' '.join(str(error).split())}")

@@ -4,6 +4,7 @@ A revision gets a route once it is ready. Its objects are deleted only after eve
 has confirmed routes without it.
 """
 
+import json
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -43,6 +44,7 @@ from sluice_operator.backend.kubernetes.relays import (
 )
 from sluice_operator.backend.kubernetes.render import Renderer, find_refusal
 from sluice_operator.backend.kubernetes.routes import (
+    PINS_KEY,
     ROUTES_KEY,
     LoadedRoutes,
     find_route_map,
@@ -71,6 +73,7 @@ from sluice_operator.backend.objects import (
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness, ScalingLimit
 from sluice_operator.backend.removal import Removal, plan_removal
+from sluice_operator.backend.revision_settings import find_digest
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.gateway.traffic import (
     interim_routes,
@@ -236,11 +239,16 @@ class KubernetesEngine:
             "mirror": routes.mirror,
             "addresses": dict(sorted(addresses.items())),
         }
+        unpinned = (one for one in routing.revisions if not one.digest)
+        pins = {one.name: find_digest(self._target, routing, one) for one in unpinned}
         desired = DesiredObject(
             kind=CONFIG_MAP,
             name=name_routes(self._target.deployment),
             section="data",
-            spec={ROUTES_KEY: Upstreams.model_validate(wanted).model_dump_json()},
+            spec={
+                ROUTES_KEY: Upstreams.model_validate(wanted).model_dump_json(),
+                PINS_KEY: json.dumps(pins, sort_keys=True) if any(pins.values()) else None,
+            },
             labels=SERVER_LABEL,
             epoch=routing.epoch,
             fenced=True,

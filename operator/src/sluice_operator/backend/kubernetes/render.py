@@ -35,6 +35,7 @@ from sluice_operator.backend.kubernetes.relays import (
     get_location,
     name_template,
 )
+from sluice_operator.backend.kubernetes.routes import PINS_KEY, name_routes
 from sluice_operator.backend.model_uri import PROXIED_SCHEME
 from sluice_operator.backend.objects import (
     REVISION_ANNOTATION,
@@ -232,6 +233,10 @@ class Renderer:
             "digest": revision.digest,
             "ledger": target.ledger,
         }
+        if not (revision.digest or relayed.is_relayed):
+            key = {"name": name_routes(target.deployment), "key": PINS_KEY, "optional": True}
+            pins = {"name": "SLUICE_PINS", "valueFrom": {"configMapKeyRef": key}}
+            download["env"] = [*download.get("env", ()), pins]
         if image := settings.get(IMAGE_ANNOTATION):
             server["image"] = image  # the download, which has credentials, keeps the chart's image
         if relayed.is_relayed:

@@ -19,6 +19,9 @@ from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_KINDS
 
 ROUTES_KEY = "routes.json"
+PINS_KEY = "pins.json"
+"""The digest of each revision without one in its spec. It is not in the Pod template, because a
+change there would replace the running Pods."""
 CACHED_KINDS = (*SERVER_KINDS, POD_TEMPLATE, POD)
 
 

@@ -119,6 +119,8 @@ class ModelServer:
         """The interface according to the package, which does not list the outputs."""
         self.interface: ModelInterface | None = None
         """None until the first smoke test has passed. It is kept while the server restarts."""
+        self._digest = ""
+        """The digest of the package that the server has loaded."""
         self._timeouts = 0
         """The number of consecutive health checks that timed out."""
 
@@ -126,6 +128,10 @@ class ModelServer:
     def port(self) -> int:
         """The HTTP port. It changes if a restart finds it in use."""
         return self._ports.http
+
+    def get_identity(self) -> str:
+        """Return the server's entry in `ServingStatus.identities`, or "" if it has none."""
+        return self._digest and f"{self._digest}#"
 
     def supervisor(self, changed: Callable[[], None]) -> Supervisor:
         """Return a supervisor for this server, not yet started."""
@@ -148,7 +154,7 @@ class ModelServer:
         self._replace_taken_ports()
         spec = ModelServerSpec(
             deployment=self.deployment,
-            revision=self.revision,
+            revision=replace(self.revision, digest=self.revision.digest or self._digest),
             model=self._find_model(),
             credentials=self._find_credentials(),
             ports=self._ports,
@@ -230,8 +236,9 @@ class ModelServer:
     def _read_interface(self) -> None:
         """Read the outputs from the V2 metadata, because only the loaded model knows them."""
         response = self._get("")
-        listed = response.json().get("outputs") if response.is_success else None
-        if listed and self._declared is not None:
+        metadata = response.json() if response.is_success else {}
+        self._digest = self._digest or (metadata.get("parameters") or {}).get("digest", "")
+        if (listed := metadata.get("outputs")) and self._declared is not None:
             outputs = {one["name"]: one["datatype"] for one in listed}
             self.interface = self._declared.model_copy(update={"outputs": outputs})
         elif self.interface is None:
@@ -297,6 +304,11 @@ class Relay(ModelServer):
             if waiting := found.get("waiting"):
                 return Health(ready=False, waiting=str(waiting))
         return health
+
+    @override
+    def get_identity(self) -> str:
+        """See `ModelServer.get_identity`."""
+        return self.identity
 
     def read_problem(self) -> str:
         """Return the cause of the latest failed request. A rollback can precede the next check."""
@@ -515,10 +527,7 @@ class ModelServers:
 
     def get_identities(self, names: Iterable[str]) -> dict[str, str]:
         """Return `ServingStatus.identities` for these revisions."""
-        servers = ((name, self._servers[name].server) for name in names)
-        return {
-            name: one.identity for name, one in servers if isinstance(one, Relay) and one.identity
-        }
+        return {name: one for name in names if (one := self._servers[name].server.get_identity())}
 
     def ready(self) -> frozenset[str]:
         """Return the revisions that are ready."""

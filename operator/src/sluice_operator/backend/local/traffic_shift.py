@@ -52,7 +52,7 @@ class DrainingRevision:
 def desired_revisions(wanted: Mapping[str, DesiredTraffic]) -> dict[str, tuple[str, Revision]]:
     """Map the name of every revision that must run to its deployment and the revision."""
     return {
-        revision.name: (deployment, revision)
+        revision.name: (deployment, routing.pin(revision))
         for deployment, routing in wanted.items()
         for revision in routing.revisions
     }

@@ -15,6 +15,13 @@ from typing import Any
 Parameter = Mapping[str, Any]
 
 
+def get_parameter(spec: Mapping[str, Any], name: str) -> str:
+    """Return the value of a model's parameter, or "" if it has none."""
+    return next(
+        (str(one["value"]) for one in spec.get("parameters") or () if one["name"] == name), ""
+    )
+
+
 def order_parameters(
     parameters: Sequence[Parameter], present: Sequence[Parameter], *, reload: bool
 ) -> list[Parameter]:

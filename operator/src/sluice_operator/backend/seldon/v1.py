@@ -25,8 +25,8 @@ from sluice_operator.backend.objects import (
     is_terminating,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.backend.revision_settings import choose_secret, retry_annotation
-from sluice_operator.backend.seldon.retry import order_parameters
+from sluice_operator.backend.revision_settings import choose_secret, find_digest, retry_annotation
+from sluice_operator.backend.seldon.retry import get_parameter, order_parameters
 from sluice_operator.backend.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.backend.seldon.v1_autoscaling import describe_ramp_up, render_hpa_spec
 from sluice_operator.backend.seldon.v1_pods import ANNOTATIONS, render_pod_spec
@@ -80,7 +80,7 @@ def render(
         *(
             _predictor(
                 _with_secret_and_ledger(target, routing, one, seen, present),
-                one,
+                replace(one, digest=_choose_digest(target, routing, one, present)),
                 seen,
                 wanted,
                 partial(order_parameters, **_parameter_order(routing, one, seen, present)),
@@ -264,6 +264,16 @@ def _predictor(
     }
 
 
+def _choose_digest(
+    target: DeploymentTarget, routing: DesiredTraffic, revision: Revision, present: Object | None
+) -> str:
+    """Return the digest that a predictor requires. A change replaces its Pods, so it waits."""
+    known, digest = _present_predictor(revision, present), find_digest(target, routing, revision)
+    if known is None or revision.digest or (digest and _is_at_rest(routing)):
+        return digest
+    return get_parameter(known.get("graph") or {}, "digest")
+
+
 def _with_secret_and_ledger(
     target: DeploymentTarget,
     routing: DesiredTraffic,
@@ -280,11 +290,10 @@ def _with_secret_and_ledger(
         return replace(target, secret_name=choose_secret(target, routing, revision, seen, None))
     graph = known.get("graph") or {}
     held = str(graph.get("envSecretRefName") or "")
-    told = {one["name"]: str(one["value"]) for one in graph.get("parameters") or ()}
     return replace(
         target,
         secret_name=choose_secret(target, routing, revision, seen, held),
-        ledger=target.ledger if _is_at_rest(routing) else told.get("ledger", ""),
+        ledger=target.ledger if _is_at_rest(routing) else get_parameter(graph, "ledger"),
     )
 
 

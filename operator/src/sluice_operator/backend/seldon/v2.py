@@ -34,13 +34,15 @@ from sluice_operator.backend.objects import (
     is_terminating,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects
-from sluice_operator.backend.revision_settings import choose_secret, retry_annotation
-from sluice_operator.backend.seldon.retry import order_parameters
+from sluice_operator.backend.revision_settings import choose_secret, find_digest, retry_annotation
+from sluice_operator.backend.seldon.retry import get_parameter, order_parameters
 from sluice_operator.backend.seldon.server_capacity import (
     find_capacity,
+    find_fitting_servers,
     is_exclusive,
     keeps_routes,
     lacks_pods,
+    read_size,
 )
 from sluice_operator.backend.seldon.server_health import can_load
 from sluice_operator.backend.seldon.traffic import Fallback, require_supported, safe_routes
@@ -51,7 +53,7 @@ from sluice_operator.backend.seldon.v2_autoscaling import (
     measure_server,
     render_autoscaler,
 )
-from sluice_operator.backend.seldon.v2_status import is_unscheduled
+from sluice_operator.backend.seldon.v2_status import count_available, is_unscheduled
 from sluice_operator.backend.target import DeploymentTarget
 
 KINDS = (SELDON_SERVER, AUTOSCALER, SELDON_MODEL, SELDON_EXPERIMENT)
@@ -181,8 +183,8 @@ def _model_spec(
     context: RenderContext, revision: Revision, uri: str, server: str, name: str
 ) -> Plain:
     target = context.target
-    known = {"deployment": target.deployment, "revision": revision.name, "digest": revision.digest}
-    known["ledger"] = target.ledger
+    known = {"deployment": target.deployment, "revision": revision.name}
+    known |= {"digest": _choose_digest(context, revision, name), "ledger": target.ledger}
     present = context.present.get(name)
     tried = _retried_at(context, revision, name).get(TRIED_ANNOTATION, "")
     return {
@@ -197,6 +199,39 @@ def _model_spec(
             reload=present is not None and _present_retry(present) != tried,
         ),
     }
+
+
+def _choose_digest(context: RenderContext, revision: Revision, name: str) -> str:
+    """Return the digest that a Model requires. A running Model gets it by a reload."""
+    digest, present = (
+        find_digest(context.target, context.routing, revision),
+        context.present.get(name),
+    )
+    if present is None or annotation(present, REVISION_ANNOTATION) != revision.name:
+        return digest
+    held = get_parameter(present["spec"], "digest")
+    if revision.digest or (digest and digest != held and _can_reload(context, present)):
+        return digest
+    return held
+
+
+def _can_reload(context: RenderContext, model: Object) -> bool:
+    """Return whether a Model is down anyway, or neither a client nor a gate would notice a reload.
+
+    Seldon removes the route of a Model whose new version finds no Server. That can happen while a
+    Pod is missing, or if the Model reserves memory, which both versions then need.
+
+    Source: modelUpdate in scheduler/pkg/envoy/processor/incremental.go.
+    """
+    seen, routing, spec = context.seen, context.routing, model["spec"]
+    names = name_of(model), annotation(model, REVISION_ANNOTATION)
+    if seen.ready.isdisjoint(names) and not count_available(model):
+        return True
+    servers = find_fitting_servers(
+        seen.servers, spec.get("requirements") or (), spec.get("server") or ""
+    )
+    is_short = spec.get("memory") or any(read_size(one)[2] for one in servers)
+    return not is_short and routing.candidate is None and routing.previous is None
 
 
 def _retried_at(context: RenderContext, revision: Revision, name: str) -> dict[str, str]:

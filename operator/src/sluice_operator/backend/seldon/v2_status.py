@@ -88,7 +88,7 @@ def add_answering(
     partly = {name_of(body) for body in rendered if not is_terminating(body)} - found.ready
     if routes is None:
         asked = requested_routes(target, objects) or Routes()
-        counted = {name_of(body) for body in rendered if _available_replicas(body)}
+        counted = {name_of(body) for body in rendered if count_available(body)}
         partly &= counted & _models_with_traffic(target, asked)
     else:
         partly &= _models_with_traffic(target, routes)
@@ -181,7 +181,7 @@ def _models_with_traffic(target: DeploymentTarget, routes: Routes) -> set[str]:
     return asked | {target.deployment} if asked else asked
 
 
-def _available_replicas(body: Object) -> int:
+def count_available(body: Object) -> int:
     """Return the available replicas, which Seldon 2.9 and later report."""
     return int((body.get("status") or {}).get("availableReplicas") or 0)
 

@@ -825,7 +825,7 @@ class ModelDeploymentStatus(StatusModel):
     """The revision to which Undo returns after the bake."""
     earlier_undo_target: RevisionStatus | None = None
     """The undo target that applies again if the bake ends with a rollback."""
-    identities: tuple[Text, ...] = Field(default=(), max_length=8)
+    identities: tuple[Text, ...] = Field(default=(), max_length=64)
     """The first `model.identity` or package of each revision, as `REVISION=VERSION#DIGEST`."""
     attempt: Count = 0
     """Number of the current attempt. Its RolloutRun records every decision."""

@@ -62,7 +62,6 @@ def backtest_here(
             registry=registry.uri,
             ledger=ledger,
             actor=find_actor(target),
-            digests=installation.read_digests(),
         )
         choice = ModelChoice(uri=model) if model else _find_candidate(body, stable, registry)
         options = replace(options, project=options.project or _find_project(spec, stable))

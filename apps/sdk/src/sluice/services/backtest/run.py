@@ -82,8 +82,6 @@ class Place:
     registry: str
     ledger: Ledger
     actor: str
-    digests: Mapping[str, str] = field(default_factory=dict)
-    """See `Installation.read_digests`."""
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
 
@@ -98,7 +96,7 @@ def run_backtest(
         SpecError: There are no rows, or the gates cannot compare the models.
     """
     with ExitStack() as stack:
-        served = choose_stable(place.body, place.digests)
+        served = choose_stable(place.body)
         old, stable = stack.enter_context(open_model(served, place.registry))
         new, candidate = stack.enter_context(open_model(model, registry or place.registry))
         trial = Trial(
@@ -220,7 +218,7 @@ def _open_anchor(
         return None, ""
     try:
         choice = ModelChoice(
-            uri=anchor.uri, digest=anchor.digest or place.digests.get(anchor.name, "")
+            uri=anchor.uri, digest=parse_status(place.body).routing.pin(anchor).digest
         )
         return stack.enter_context(open_model(choice, place.registry))[1], ""
     except (ComponentError, PackageError) as error:

@@ -7,7 +7,6 @@ import sys
 from collections.abc import Callable
 from contextlib import closing
 from functools import partial
-from pathlib import Path
 
 from sluice_components.predict.job import LEDGER_URL, ModelChoice
 from sluice_components.predict.progress import ProgressLog
@@ -22,7 +21,6 @@ from sluice_ledger.url import open_ledger
 from sluice_monitor.retraining.launcher import TRAINER, Report, Request
 from sluice_monitor.retraining.worker import main
 from sluice_operator.controller.restore import parse_status
-from sluice_operator.local_mode.home import Home
 from sluice_pipelines.settings import FILE, ClusterSettings, load_settings
 
 from sluice.services.backtest.result import BacktestResult
@@ -65,18 +63,10 @@ def _run(given: argparse.Namespace, body: Object) -> BacktestResult:
         )
     with closing(open_ledger(url, namespace_of(body))) as ledger:
         registry = settings.tracking_uri or find_default_uri()
-        digests = _find_home(url).read_digests() if given.workspace else {}
-        place = Place(
-            body=body, spec=spec, registry=registry, ledger=ledger, actor=TRAINER, digests=digests
-        )
+        place = Place(body=body, spec=spec, registry=registry, ledger=ledger, actor=TRAINER)
         model = ModelChoice(uri=candidate["uri"], digest=candidate.get("digest", ""))
         options = BacktestOptions(project=given.project, base=settings.base)
         return run_backtest(place, model, options, ProgressLog(_log).show)
-
-
-def _find_home(ledger_url: str) -> Home:
-    """Return the state directory of local mode, in which its ledger lies."""
-    return Home(root=Path(ledger_url.removeprefix("sqlite:///")).parent)
 
 
 def _check_permitted(given: argparse.Namespace, spec: Spec, body: Object) -> None:

@@ -311,10 +311,6 @@ class Installation(ABC):
         """Return a path in the state directory, which may not exist. A cluster has none."""
 
     @abstractmethod
-    def read_digests(self) -> dict[str, str]:
-        """Return by name the digests that revisions must keep, although their spec has none."""
-
-    @abstractmethod
     def locate_recording_ledger(self) -> str:
         """Return the URL at which a batch records, or "" if a port must be forwarded first."""
 

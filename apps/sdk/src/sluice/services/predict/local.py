@@ -83,8 +83,7 @@ def resolve_model(
         ) from None
     if is_batch:
         deployment = require_clearance(settings.place, deployment)
-    digests = choose_installation(settings.place).read_digests()
-    return choose_stable(deployment, digests), Monitor.model_validate(
+    return choose_stable(deployment), Monitor.model_validate(
         read_serving_spec(deployment).get("monitor") or {}
     )
 

@@ -55,7 +55,6 @@ from sluice_operator.local_mode.gateway_sync import GatewaySync
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.local_mode.migration import migrate
-from sluice_operator.local_mode.package_digests import require_same_package
 from sluice_operator.local_mode.rejected_packages import RejectedPackages
 from sluice_operator.rollout.interfaces import Clients, EvidenceSource
 from sluice_operator.rollout.model_interface import ModelInterface
@@ -129,7 +128,7 @@ def serve(
             is_lasting=is_lasting,
         )
         runtime = ServingRuntime(python=find_serving_python())
-        resolve = require_same_package(build_resolver(uri), home)
+        resolve = build_resolver(uri)
         if store:  # another store may be shared, so only `sluice features fill` writes to it
             resolve = fill_on_resolve(resolve, store, workspace)
         with (

@@ -334,10 +334,6 @@ class ClusterInstallation(Installation):
         return None
 
     @override
-    def read_digests(self) -> dict[str, str]:
-        return {}
-
-    @override
     def locate_recording_ledger(self) -> str:
         from sluice_components.predict.job import LEDGER_URL
 

@@ -333,10 +333,6 @@ class LocalInstallation(Installation):
         return self._target.home / name
 
     @override
-    def read_digests(self) -> dict[str, str]:
-        return Home(root=self._target.home).read_digests()
-
-    @override
     def locate_recording_ledger(self) -> str:
         return Home(root=self._target.home).ledger_url
 
