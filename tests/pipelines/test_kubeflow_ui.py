@@ -26,6 +26,7 @@ pytestmark = [
     pytest.mark.integration,
     pytest.mark.filterwarnings("ignore:.*(no effect|ignored|not supported).*"),
 ]
+TRAINING = "train-and-evaluate"
 
 
 class Form:
@@ -64,13 +65,21 @@ def trained(tmp_path_factory, runner):
 
 def test_the_default_form_gives_the_package_of_init_and_train(trained):
     form, file, result = trained
-    assert form.find_output("prepare", "sluice_yaml").read_text() == file.read_text()
-    outputs = json.loads(form.find_output("package", "executor_output.json").read_text())
-    assert outputs["parameterValues"]["Output"] == result.digest
+    assert form.find_output("prepare-data", "sluice_yaml").read_text() == file.read_text()
+    assert ModelPackage.open(form.find_output(TRAINING, "package")).digest == result.digest
     assert newest_version(connect(form.place.tracking_uri), "breast-cancer").version == "1"
     assert (
         "models:/breast-cancer/1" in form.find_output("deploy-if-requested", "summary").read_text()
     )
+
+
+def test_the_run_shows_the_report_the_metrics_and_the_plots(trained):
+    form, _, _ = trained
+    outputs = json.loads(form.find_output(TRAINING, "executor_output.json").read_text())
+    shown = {name: one["artifacts"][0]["metadata"] for name, one in outputs["artifacts"].items()}
+    assert shown["metrics"]["roc_auc"] > 0.9
+    assert shown["plots"].keys() == {"confusionMatrix", "confidenceMetrics"}
+    assert "breast-cancer: evaluation" in form.find_output(TRAINING, "report").read_text()
 
 
 def test_the_default_prediction_form_uses_the_trained_model(trained):
@@ -96,6 +105,6 @@ def test_a_project_with_a_time_gets_its_history_and_its_window(tmp_path):
 
     form.run(build_training_pipeline, project_file=str(tmp_path / "sluice.yaml"))
 
-    package = ModelPackage.open(form.find_output("package", "package"))
+    package = ModelPackage.open(form.find_output(TRAINING, "package"))
     assert load_champion(package.folder).model.predict(pd.DataFrame({"x": [1.0]})) > 4.9
     assert read_history(package).origins

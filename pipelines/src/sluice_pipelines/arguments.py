@@ -1,7 +1,4 @@
-"""The sections of a project as the arguments of pipeline tasks.
-
-This module imports no components, so that a running step can import it.
-"""
+"""The sections of a project as the arguments of pipeline tasks."""
 
 import json
 from dataclasses import asdict

@@ -31,6 +31,15 @@ class TaskOutput:
     """None for a return value."""
 
 
+def resolve(
+    value: Any, outputs: Mapping[str, Mapping[str, Any]], parameters: Mapping[str, str]
+) -> Any:
+    """Return the value that an argument refers to, given the outputs of each finished task."""
+    if isinstance(value, TaskOutput):
+        return outputs[value.task][value.name]
+    return parameters[value.name] if isinstance(value, Parameter) else value
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Task:
     """One call of a step."""

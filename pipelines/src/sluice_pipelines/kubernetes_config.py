@@ -25,13 +25,11 @@ MLFLOW_SECRETS: Final = (
     "MLFLOW_TRACKING_TOKEN",
 )
 MLFLOW_ADDRESSES: Final = (TRACKING_URI, REGISTRY_URI, "MLFLOW_WORKSPACE", "MLFLOW_S3_ENDPOINT_URL")
-SOURCE_STEPS: Final = frozenset({"prepare", "fingerprint", "ingest", "fill", "predict"})
+SOURCE_STEPS: Final = frozenset({"fingerprint", "ingest", "fill", "predict"})
 """Steps that read sources."""
 ENGINE_STEPS: Final = frozenset({"validate", "split"})
 """The other steps that connect to the engine."""
-REGISTRY_STEPS: Final = frozenset(
-    {"prepare", "champion", "evaluate", "register", "predict", "index-subjects"}
-)
+REGISTRY_STEPS: Final = frozenset({"champion", "evaluate", "register", "predict", "index-subjects"})
 """Steps that call MLflow and read or write packages in its artifact store."""
 LEDGER_STEPS: Final = {
     "predict": "serving-token",

@@ -18,7 +18,7 @@ from sluice_components.workspace import remove_abandoned_spill
 
 from sluice_pipelines.cache import StepCache
 from sluice_pipelines.errors import PipelineFailedError, StepFailure
-from sluice_pipelines.graph import Graph, Parameter, Task, TaskOutput
+from sluice_pipelines.graph import Graph, Task, resolve
 from sluice_pipelines.progress import OnProgress, Step, StepState
 from sluice_pipelines.run_log import RunLog
 from sluice_pipelines.step_call import StepCall, Values
@@ -118,9 +118,7 @@ class _Run:
 
     def resolve(self, value: Any) -> Any:
         """Return the value that an argument refers to."""
-        if isinstance(value, TaskOutput):
-            return self.outputs[value.task][value.name]
-        return self.parameters[value.name] if isinstance(value, Parameter) else value
+        return resolve(value, self.outputs, self.parameters)
 
     def run_together(self, tasks: Sequence[Task]) -> None:
         """Run tasks in parallel. The first failure or an interrupt stops the others."""

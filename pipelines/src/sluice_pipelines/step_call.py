@@ -55,8 +55,11 @@ class StepCall:
         (self.folder / _OUTPUTS_FILE).write_text(json.dumps(encode_values(outputs)), "utf-8")
 
     def read_outputs(self) -> Values:
-        """Return the outputs that `execute` has stored."""
-        return decode_values(json.loads((self.folder / _OUTPUTS_FILE).read_bytes()))
+        """Return the outputs that `execute` has stored, even if the folder has since moved."""
+        stored = json.loads((self.folder / _OUTPUTS_FILE).read_bytes())
+        for name, artifact in self.plan_outputs().items():
+            stored[name]["path"] = artifact.path
+        return decode_values(stored)
 
 
 def encode_values(values: Values) -> dict[str, Any]:

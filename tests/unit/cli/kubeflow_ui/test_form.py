@@ -5,8 +5,9 @@ import json
 import pytest
 import yaml
 from sluice.services.kubeflow_ui.form import TrainingForm, read_form
-from sluice.services.kubeflow_ui.steps import prepare_training
+from sluice.services.kubeflow_ui.steps import prepare_training, train_model
 from sluice.services.project import write_draft
+from sluice_components.artifacts import Artifact, ClassificationMetrics
 from sluice_components.errors import ComponentError
 from support.messages import raises
 
@@ -28,9 +29,11 @@ def project(table):
     return values | {"source": {"path": str(table)}}
 
 
-def prepare(folder, project):
-    form = {"project_file": json.dumps(project)}
-    return prepare_training(form, "", str(folder / "summary.md"), str(folder / "out.yaml"))
+def prepare(folder, text):
+    """Run the first task on a project file, and return its summary."""
+    outputs = (Artifact(path=str(folder / name)) for name in ("summary", "yaml", "data", "bad"))
+    prepare_training({"project_file": text}, *outputs)
+    return (folder / "summary").read_text()
 
 
 def test_the_project_is_the_one_that_init_writes(table):
@@ -108,20 +111,21 @@ def test_a_section_without_a_step_is_rejected_instead_of_ignored(project, key):
 def test_a_missing_source_of_a_project_file_fails_the_first_step(table, project):
     table.unlink()
     with raises(ComponentError, "FileNotFound", table.name):
-        prepare(table.parent, project)
+        prepare(table.parent, json.dumps(project))
 
 
-def test_the_cache_key_changes_only_with_the_data(table, project):
-    first, second = (prepare(table.parent, project) for _ in range(2))
-    table.write_text(table.read_text().replace("yes", "no", 1))
-    assert first == second
-    assert prepare(table.parent, project)["content"] != first["content"]
+@pytest.mark.slow
+def test_training_reads_partitioned_data_from_another_folder(table, project):
+    prepare(folder := table.parent, json.dumps(project | {"engine": {"duckdb": {}}}))
+    data = Artifact(path=str((folder / "data").rename(folder / "downloaded")))
+    report, metrics, package = (Artifact(path=str(folder / one)) for one in ("a", "b", "c"))
+    train_model(data, "", report, metrics, ClassificationMetrics(path=""), package)
+    assert package.metadata["digest"].startswith("sha256:")
 
 
 def test_the_summary_shows_the_users_text_as_code(table, project):
     text = f"# ``` <img src=x>\r# </pre>\n{yaml.safe_dump(project)}"
-    summary = table.with_name("summary.md")
-    prepare_training({"project_file": text}, "", str(summary), str(table.with_name("out.yaml")))
-    shown = summary.read_text().partition("## sluice.yaml\n\n")[2].splitlines()
+    code = prepare(table.parent, text).partition("## sluice.yaml\n\n")[2]
+    shown = code.partition("\n\n#")[0].splitlines()
     assert shown[:2] == ["    # ``` <img src=x>", "    # </pre>"]
     assert all(line.startswith("    ") for line in shown)

@@ -1,10 +1,13 @@
 """The chart's Job registers the form's pipelines."""
 
 from dataclasses import fields
+from datetime import timedelta
 
 import pytest
 from sluice.services.kubeflow_ui.form import TrainingForm
+from sluice.services.kubeflow_ui.pipelines import Site
 from sluice.services.kubeflow_ui.register import main
+from sluice_pipelines.settings import ClusterSettings, StepSettings
 from support.kubeflow.double import kubeflow_double
 
 
@@ -69,16 +72,38 @@ def test_every_field_has_a_description_and_a_default(training):
     assert parameters["deploy"]["literals"] == [False, True]
 
 
-def test_steps_that_read_or_change_the_outside_are_never_cached(training):
+def test_no_task_is_cached_because_each_depends_on_the_outside(training):
     tasks = training["pipeline_spec"]["root"]["dag"]["tasks"]
-    uncached = {name for name, task in tasks.items() if not task["cachingOptions"]}
-    assert uncached == {"prepare", "register", "deploy-if-requested"}
-    content = tasks["ingest"]["inputs"]["parameters"]["content"]["taskOutputParameter"]
-    assert content["producerTask"] == "prepare"
-    assert "register" in tasks["deploy-if-requested"]["dependentTasks"]
+    assert not any(task["cachingOptions"] for task in tasks.values())
+
+
+def test_the_graph_is_small_and_has_one_task_for_each_stage(training):
+    """Counts as Kubeflow 2.17 does: frontend/src/lib/v2/StaticFlow.ts, and a driver per task."""
+    spec = training["pipeline_spec"]
+    tasks = spec["root"]["dag"]["tasks"]
+    artifacts = sum(
+        len(one["outputDefinitions"]["artifacts"]) for one in spec["components"].values()
+    )
+    inputs = sum(len(one["inputs"].get("artifacts", ())) for one in tasks.values())
+    after = {name: one.get("dependentTasks", []) for name, one in tasks.items()}
+    assert after == {
+        "prepare-data": [],
+        "train-and-evaluate": ["prepare-data"],
+        "register": ["train-and-evaluate"],
+        "deploy-if-requested": ["register", "train-and-evaluate"],
+    }
+    nodes, edges = len(tasks) + artifacts, artifacts + inputs + sum(map(len, after.values()))
+    assert (nodes, edges, 1 + 2 * len(tasks)) == (14, 19, 9)
+
+
+def test_a_task_gets_the_largest_limits_and_the_total_time_of_its_steps():
+    steps = {"split": StepSettings(memory_limit="10Gi", cpu="1", timeout="2h")}
+    limits = Site(settings=ClusterSettings(steps=steps)).combine("ingest", "validate", "split")
+    assert (limits.cpu, limits.memory, limits.memory_limit) == ("1", "1Gi", "10Gi")
+    assert (limits.timeout, limits.retries) == (timedelta(hours=4), 3)
 
 
 def test_only_steps_that_read_the_source_get_its_variables(training):
     steps = training["platform_spec"]["platforms"]["kubernetes"]["deploymentSpec"]["executors"]
     readers = {name for name, step in steps.items() if "SHOP_PASSWORD" in str(step)}
-    assert readers == {"exec-prepare", "exec-ingest"}
+    assert readers == {"exec-prepare-data"}

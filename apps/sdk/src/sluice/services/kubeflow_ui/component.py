@@ -1,20 +1,30 @@
 """The KFP components that the form's pipelines need in addition to the standard ones.
 
-A form's project is known only at run time, so these components decide what a compiled project
-decides at compile time.
+A form's project is known only at run time, and every task costs two Pods. Each component therefore
+runs several steps of the project's pipeline.
 """
 
 # ruff: noqa: PLC0415, PLR0913, PLR0917 - kfp ships only the body, and the signature is the interface
 
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from kfp import dsl
-from kfp.dsl import Artifact, Dataset, Input, Markdown, Model, Output
+from kfp.dsl import (
+    HTML,
+    Artifact,
+    ClassificationMetrics,
+    Dataset,
+    Input,
+    Markdown,
+    Metrics,
+    Model,
+    Output,
+)
 from sluice_components.image import IMAGE
 
 
 @dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def prepare(
+def prepare_data(
     source: str,
     source_options: str,
     target: str,
@@ -22,37 +32,12 @@ def prepare(
     estimator: str,
     estimator_settings: str,
     project_file: str,
-    tracking_uri: str,
     summary: Output[Markdown],
     sluice_yaml: Output[Artifact],
-) -> NamedTuple(  # type: ignore[valid-type]
-    "Arguments",
-    [
-        ("source", dict),
-        ("joins", list),
-        ("schema", list),
-        ("base", str),
-        ("content", str),
-        ("contract", list),
-        ("max_quarantined", float),
-        ("split", dict),
-        ("plan", dict),
-        ("search", dict),
-        ("demands", dict),
-        ("split_json", str),
-        ("project_json", str),
-        ("champion", str),
-        ("title", str),
-        ("refit", bool),
-        ("project", dict),
-        ("name", str),
-        ("registered_name", str),
-        ("alias", str),
-    ],
-):
-    """Validate the form, infer the project, and return the arguments of the other steps."""
-    from collections import namedtuple
-
+    data: Output[Dataset],
+    quarantine: Output[Dataset],
+) -> None:
+    """Infer the project, and read, validate and split its data."""
     from sluice.services.kubeflow_ui.steps import prepare_training
 
     form = {
@@ -64,55 +49,25 @@ def prepare(
         "estimator_settings": estimator_settings,
         "project_file": project_file,
     }
-    found = prepare_training(form, tracking_uri, summary.path, sluice_yaml.path)
-    return namedtuple("Arguments", found)(**found)  # noqa: PYI024
+    prepare_training(form, summary, sluice_yaml, data, quarantine)
 
 
 @dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def train_or_tune(
-    train: Input[Dataset],
-    plan: dict[str, Any],
-    search: dict[str, Any],
-    model: Output[Model],
-) -> None:
-    """Fit the estimator, after a hyperparameter search if the project has one."""
-    if search:
-        from sluice_components.tune.stage import tune_plain
+def train_and_evaluate(
+    data: Input[Dataset],
+    tracking_uri: str,
+    report: Output[HTML],
+    metrics: Output[Metrics],
+    plots: Output[ClassificationMetrics],
+    package: Output[Model],
+) -> NamedTuple("Names", [("name", str), ("registered_name", str), ("alias", str)]):  # type: ignore[valid-type]
+    """Train the model, evaluate it on the hold-out, and package it."""
+    from collections import namedtuple
 
-        paths = {"train": train.path, "model": model.path, "trials": f"{model.path}-trials"}
-        model.metadata.update(tune_plain(paths, plan, search, ""))
-    else:
-        from sluice_components.train.stage import train_plain
+    from sluice.services.kubeflow_ui.steps import train_model
 
-        model.metadata.update(train_plain(train.path, plan, model.path))
-
-
-@dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]
-def refit_if_enabled(
-    enabled: bool,
-    evaluated: Input[Model],
-    evaluation: Input[Artifact],
-    clean: Input[Dataset],
-    train: Input[Dataset],
-    split: dict[str, Any],
-    plan: dict[str, Any],
-    model: Output[Model],
-    rows: Output[Dataset],
-) -> None:
-    """Fit the evaluated model again on all rows, or pass it on with its training rows."""
-    import shutil
-
-    from sluice_components.parameter import read_metadata
-    from sluice_components.refit.stage import refit_plain
-
-    if enabled:
-        paths = {"clean": clean.path, "train": train.path, "model": model.path, "rows": rows.path}
-        paths["evaluation"] = evaluation.path
-        model.metadata.update(refit_plain(paths, split, plan, read_metadata(evaluated)))
-    else:
-        shutil.copyfile(evaluated.path, model.path)
-        shutil.copyfile(train.path, rows.path)
-        model.metadata.update(read_metadata(evaluated))
+    names = train_model(data, tracking_uri, report, metrics, plots, package)
+    return namedtuple("Names", names)(**names)  # noqa: PYI024
 
 
 @dsl.component(base_image=IMAGE, install_kfp_package=False)  # type: ignore[untyped-decorator]

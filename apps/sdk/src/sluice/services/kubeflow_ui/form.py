@@ -90,12 +90,12 @@ def _infer(form: TrainingForm) -> FormProject:
     except TargetError as error:
         raise TargetError(_name_field(Text("target: {}", error)), code=error.code) from error
     text = draft.text
-    project = _load(text)
+    project = load_text(text)
     chosen = choose_estimator(project, estimator, settings)
     check_values(chosen, "estimator_settings")
     if chosen != project.estimator:
         text = _ESTIMATOR_SECTION.sub(lambda _: _format_estimator(chosen), text)
-        project = _load(text)
+        project = load_text(text)
     findings = (*map(_name_field, draft.findings), *([f"data: {sample.credit}"] if sample else []))
     return FormProject(project=project, text=text, base=base, findings=findings)
 
@@ -142,7 +142,7 @@ def _read_project_file(form: TrainingForm) -> FormProject:
             " its content as JSON; the form removes the line breaks of pasted YAML",
             code="InvalidFormField",
         )
-    project = _load(text)
+    project = load_text(text)
     for source in () if base else project.sources:
         require_reachable("project_file: source.path", source.path)
     require_variables(project.variables)
@@ -175,7 +175,8 @@ def _download(address: str) -> str:
         ) from error
 
 
-def _load(text: str) -> Project:
+def load_text(text: str) -> Project:
+    """Load the content of a project file, which must not refer to the user's own code."""
     with TemporaryDirectory() as folder:
         file = Path(folder) / "sluice.yaml"
         file.write_text(text, encoding="utf-8")

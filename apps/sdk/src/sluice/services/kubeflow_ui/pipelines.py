@@ -6,23 +6,18 @@ from datetime import timedelta
 from typing import Any, Final
 
 from kfp import dsl
-from sluice_components.evaluate.component import evaluate
-from sluice_components.ingest.component import ingest
 from sluice_components.ingest.samples import BREAST_CANCER
-from sluice_components.package.component import package
 from sluice_components.register.component import register
-from sluice_components.split.component import split
-from sluice_components.validate.component import validate
+from sluice_operator.backend.objects import parse_quantity
 from sluice_pipelines.kubernetes_config import configure_task
 from sluice_pipelines.module_runner import PATIENT_THREADS
-from sluice_pipelines.settings import ClusterSettings
+from sluice_pipelines.settings import ClusterSettings, StepSettings
 
 from sluice.services.kubeflow_ui.component import (
     deploy_if_requested,
     predict_rows,
-    prepare,
-    refit_if_enabled,
-    train_or_tune,
+    prepare_data,
+    train_and_evaluate,
 )
 
 _SOURCE: Final = (
@@ -85,13 +80,20 @@ class Site:
     variables: Sequence[str] = ()
     """The keys of the Secret that a source can reference."""
 
-    def configure(self, step: str, task: Any, *, cached: bool = True) -> Any:
-        """Apply the settings of a step to a task, and return the task."""
-        limits = None
-        if step == "prepare":
-            limits = self.settings.step("ingest").model_copy(update={"backoff": _FIRST_BACKOFF})
-        task.set_caching_options(enable_caching=cached).set_env_variable(*PATIENT_THREADS)
-        return configure_task(task, step, self.settings, self.variables, limits)
+    def configure(self, step: str, task: Any, limits: StepSettings | None = None) -> Any:
+        """Give a task the credentials of a step, and by default its limits. Return the outputs."""
+        task.set_caching_options(enable_caching=False).set_env_variable(*PATIENT_THREADS)
+        return configure_task(task, step, self.settings, self.variables, limits).outputs
+
+    def combine(self, *steps: str, **changes: timedelta) -> StepSettings:
+        """Return the limits for running steps in one Pod, with the retries of the first."""
+        every = [self.settings.step(step) for step in steps]
+        largest = {
+            name: max((getattr(one, name) for one in every), key=parse_quantity)
+            for name in ("cpu", "cpu_limit", "memory", "memory_limit")
+        }
+        timeout = sum((one.timeout for one in every), timedelta())
+        return every[0].model_copy(update={**largest, "timeout": timeout, **changes})
 
 
 def build_training_pipeline(site: Site) -> FormPipeline:
@@ -107,7 +109,7 @@ def build_training_pipeline(site: Site) -> FormPipeline:
         source_options: str = "",
         project_file: str = "",
     ) -> None:
-        prepared = prepare(
+        prepared = prepare_data(
             source=source,
             source_options=source_options,
             target=target,
@@ -115,87 +117,32 @@ def build_training_pipeline(site: Site) -> FormPipeline:
             estimator=estimator,
             estimator_settings=estimator_settings,
             project_file=project_file,
-            tracking_uri=site.settings.tracking_uri,
         )
-        given = site.configure("prepare", prepared, cached=False).outputs
-        packaged, report = _add_training_tasks(site, given)
-        registered = register(
-            package=packaged,
-            report=report,
+        limits = site.combine("ingest", "validate", "split", backoff=_FIRST_BACKOFF)
+        data = site.configure("ingest", prepared, limits)["data"]
+        training = train_and_evaluate(data=data, tracking_uri=site.settings.tracking_uri)
+        limits = site.combine("train", "evaluate", "refit", "package")
+        trained = site.configure("evaluate", training, limits)
+        # Only this task gets the signing key, and retrying `deploy` must not register again.
+        registration = register(
+            package=trained["package"],
+            report=trained["report"],
             tracking_uri=site.settings.tracking_uri,
             artifacts=site.settings.artifacts,
-            name=given["registered_name"],
-            alias=given["alias"],
+            name=trained["registered_name"],
+            alias=trained["alias"],
         )
-        site.configure("register", registered, cached=False)
-        deployed = deploy_if_requested(
+        deployment = deploy_if_requested(
             deploy=deploy,
-            registered=registered.outputs["registered"],
-            package=packaged,
-            name=given["name"],
-            alias=given["alias"],
+            registered=site.configure("register", registration)["registered"],
+            package=trained["package"],
+            name=trained["name"],
+            alias=trained["alias"],
         )
-        site.configure("deploy", deployed, cached=False)
+        site.configure("deploy", deployment)
 
     summary = "Trains a model on a table, evaluates and registers it, and optionally deploys it."
     return _describe(sluice_train, summary, _TRAINING_FIELDS)
-
-
-def _add_training_tasks(site: Site, given: Mapping[str, Any]) -> tuple[Any, Any]:
-    """Add the cached tasks from the source to the package. Return the package and its report."""
-
-    def add(step: str, task: Any) -> Any:
-        return site.configure(step, task).outputs
-
-    keys = ("base", "source", "joins", "schema", "content")
-    raw = add("ingest", ingest(**{key: given[key] for key in keys}))["raw"]
-    valid = add(
-        "validate",
-        validate(raw=raw, schema=given["contract"], max_quarantined=given["max_quarantined"]),
-    )
-    rows = add("split", split(clean=valid["clean"], plan=given["split"]))
-    trained = add(
-        "train", train_or_tune(train=rows["train"], plan=given["plan"], search=given["search"])
-    )
-    evaluated = add(
-        "evaluate",
-        evaluate(
-            model=trained["model"],
-            train=rows["train"],
-            holdout=rows["holdout"],
-            clean=valid["clean"],
-            split=given["split_json"],
-            project=given["project_json"],
-            tracking_uri=site.settings.tracking_uri,
-            **{key: given[key] for key in ("demands", "champion", "title", "base")},
-        ),
-    )
-    final = add(
-        "refit",
-        refit_if_enabled(
-            enabled=given["refit"],
-            evaluated=trained["model"],
-            evaluation=evaluated["evaluation"],
-            clean=valid["clean"],
-            train=rows["train"],
-            split=given["split"],
-            plan=given["plan"],
-        ),
-    )
-    packaged = add(
-        "package",
-        package(
-            model=final["model"],
-            raw=raw,
-            train=final["rows"],
-            holdout=rows["holdout"],
-            evaluation=evaluated["evaluation"],
-            quarantine=valid["quarantine"],
-            project=given["project"],
-            commit="",
-        ),
-    )
-    return packaged["package"], evaluated["report"]
 
 
 def build_prediction_pipeline(site: Site) -> FormPipeline:
@@ -216,7 +163,7 @@ def build_prediction_pipeline(site: Site) -> FormPipeline:
             probabilities=probabilities,
             tracking_uri=site.settings.tracking_uri,
         )
-        site.configure("predict", task, cached=False)
+        site.configure("predict", task)
 
     summary = "Predicts each row of a table with a registered or deployed model."
     return _describe(sluice_predict, summary, _PREDICTION_FIELDS)

@@ -5,72 +5,115 @@ import shutil
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
-from uuid import uuid4
+from typing import Any, Final
 
+from sluice_components.artifacts import Artifact
 from sluice_components.deploy.stage import CONFLICT_PAUSES, ModelVersion
 from sluice_components.errors import ProjectError
-from sluice_components.ingest.fingerprint import fingerprint_plain
-from sluice_components.ingest.open_source import open_files
+from sluice_components.evaluate.show import PlotSink
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.markdown import escape_markdown
 from sluice_components.predict.job import BatchJob, BatchReport, ModelChoice
 from sluice_components.predict.stage import predict_plain
 from sluice_components.predict.target import check_target
-from sluice_components.register.stage import champion_reference
+from sluice_components.project.config import Project
 from sluice_components.retry import retry
 from sluice_components.step_failure import report_permanent_failure
 from sluice_kube.errors import ConflictError
 from sluice_kube.login import own_namespace
 from sluice_package.package import ModelPackage
-from sluice_pipelines.arguments import build_arguments, has_freshness_rule
+from sluice_pipelines.graph import resolve
+from sluice_pipelines.step_call import StepCall, Values
+from sluice_pipelines.train import training_graph
 
 from sluice.services.kubeflow_ui.deployment import Release, connect, deploy_release
 from sluice.services.kubeflow_ui.fields import parse_source, require_reachable
-from sluice.services.kubeflow_ui.form import TrainingForm, read_form
+from sluice.services.kubeflow_ui.form import TrainingForm, load_text, read_form
+
+_PROJECT: Final = "sluice.yaml"
+_BASE: Final = "base.txt"
+"""The file with the location that relative source paths start at."""
 
 
 @report_permanent_failure()
 def prepare_training(
-    form: Mapping[str, str], tracking_uri: str, summary: str, project_file: str
-) -> dict[str, Any]:
-    """Validate the form, write the project file and its summary, and return the steps' arguments.
-
-    This step also fingerprints the data and looks up the champion, so it must never be cached.
-    """
+    form: Mapping[str, str],
+    summary: Artifact,
+    project_file: Artifact,
+    data: Artifact,
+    quarantine: Artifact,
+) -> None:
+    """Validate the form, and write the project with its validated and split rows to `data`."""
+    folder = Path(data.path)
     with keep_snapshots():
         found = read_form(TrainingForm(**{key: text.strip() for key, text in form.items()}))
-        project = found.project
-        for source in project.sources:
-            open_files(found.base, source)  # the fingerprint would ignore a missing file
-        content = fingerprint_plain(found.base, [source.location for source in project.sources])
-    if has_freshness_rule(project):  # unchanged data can expire, so validate it on every run
-        content = f"{uuid4()}:{content}"
-    champion = champion_reference(tracking_uri, project.registered_name) if project.champion else ""
-    Path(project_file).write_text(found.text, encoding="utf-8")
-    _write_summary(summary, f"Project {project.name}", found.findings, found.text)
-    arguments = build_arguments(project)
-    history = arguments.format_history() if project.time else {}
-    return {
-        **arguments.ingest,
-        "base": found.base,
-        "content": content,
-        "contract": arguments.validate["schema"],
-        "max_quarantined": float(project.max_quarantined),
-        "split": arguments.plan,
-        "plan": arguments.train,
-        "search": arguments.search,
-        "demands": history.get("demands", arguments.demands),
-        "split_json": history.get("split", ""),
-        "project_json": history.get("project", ""),
-        "champion": champion,
-        "title": f"{project.name}: evaluation",
-        "refit": project.refit,
-        "project": arguments.project,
-        "name": project.name,
-        "registered_name": project.registered_name,
-        "alias": project.registration.alias,
+        _write_summary(summary.path, f"Project {found.project.name}", found.findings, found.text)
+        done = _run_tasks(found.project, {"base": found.base}, folder, {}, last="split")
+    for file in (Path(project_file.path), folder / _PROJECT):
+        file.write_text(found.text, encoding="utf-8")
+    (folder / _BASE).write_text(found.base, encoding="utf-8")
+    with Path(summary.path).open("a", encoding="utf-8") as file:
+        file.write(f"\n{Path(done['validate']['report'].path).read_text(encoding='utf-8')}")
+    data.metadata.update(done["split"]["counts"].metadata)
+    _publish(done["validate"]["quarantine"], quarantine)
+    raw = Path(done["ingest"]["raw"].path)  # training needs only its metadata
+    if raw.is_dir():
+        shutil.rmtree(raw)
+    raw.unlink(missing_ok=True)
+
+
+@report_permanent_failure()
+def train_model(
+    data: Artifact,
+    tracking_uri: str,
+    report: Artifact,
+    metrics: Artifact,
+    plots: PlotSink,
+    package: Artifact,
+) -> dict[str, str]:
+    """Train, evaluate and package the model of `prepare_training`'s data, and return its names."""
+    text, base = (Path(data.path, name).read_text(encoding="utf-8") for name in (_PROJECT, _BASE))
+    project = load_text(text)
+    prepared = {
+        task.name: StepCall(step=task.step, arguments={}, folder=stored).read_outputs()
+        for task in training_graph(project).tasks
+        if (stored := Path(data.path, task.name)).is_dir()
     }
+    with TemporaryDirectory() as folder:
+        parameters = {"base": base, "tracking_uri": tracking_uri}
+        done = _run_tasks(project, parameters, Path(folder), prepared, last="package")
+        _publish(done["evaluate"]["report"], report)
+        _publish(done["package"]["package"], package)
+    metrics.metadata.update(done["evaluate"]["metrics"].metadata)
+    drawn = done["evaluate"]["classification"].metadata
+    if "confusion_matrix" in drawn:
+        plots.log_confusion_matrix(**drawn["confusion_matrix"])
+    if "roc_curve" in drawn:
+        plots.log_roc_curve(**drawn["roc_curve"])
+    alias = project.registration.alias
+    return {"name": project.name, "registered_name": project.registered_name, "alias": alias}
+
+
+def _run_tasks(
+    project: Project, given: Mapping[str, str], folder: Path, done: Mapping[str, Values], last: str
+) -> dict[str, Values]:
+    """Continue the project's pipeline in this process, and return the outputs of each task."""
+    graph, outputs = training_graph(project), dict(done)
+    parameters = {**graph.parameters, **given}
+    for task in (one for one in graph.tasks if one.name not in done):
+        print(f"Running {task.name}", flush=True)  # noqa: T201 - to the log
+        values = {name: resolve(one, outputs, parameters) for name, one in task.arguments.items()}
+        call = StepCall(step=task.step, arguments=values, folder=folder / task.name)
+        StepCall.decode(call.encode()).execute()  # with the values that other runners pass
+        outputs[task.name] = call.read_outputs()
+        if task.name == last:
+            break
+    return outputs
+
+
+def _publish(written: Artifact, output: Artifact) -> None:
+    shutil.move(written.path, output.path)
+    output.metadata.update(written.metadata)
 
 
 @report_permanent_failure()
@@ -164,6 +207,7 @@ def _write_summary(path: str, title: str, lines: Iterable[str], project_file: st
         print(line, flush=True)  # noqa: T201 - to the log
         parts.append(f"- {_escape(line)}")
     if project_file:
+        print(project_file, flush=True)  # noqa: T201 - a task that fails has no artifacts
         # An indented block, unlike a fenced one, cannot be closed by its content.
         # Kubeflow's renderer ends it at a line that has only the indentation.
         code = re.split(r"\r\n?|\n", project_file.rstrip())
