@@ -104,7 +104,14 @@ def test_argo_and_the_ui_agree_on_the_log_location(objects: Objects) -> None:
     pod = named(objects, "Deployment", "ml-pipeline-ui")["spec"]["template"]["spec"]
     sought = {v["name"]: v.get("value") for v in pod["containers"][0]["env"]}
     assert sought["ARGO_KEYFORMAT"] == kept
-    assert "{{workflow.name}}" in kept
+    # frontend/server/workflow-helper.ts cuts W-retry-system-container-impl-1 to the name W-retry.
+    assert ("{{pod.name}}" in kept, "{{workflow.name}}" in kept) == (True, False)
+
+
+def test_successful_pods_are_removed_and_their_logs_archived(objects: Objects) -> None:
+    config = named(objects, "ConfigMap", "workflow-controller-configmap")["data"]
+    assert yaml.safe_load(config["workflowDefaults"])["spec"]["podGC"]["strategy"] == "OnPodSuccess"
+    assert yaml.safe_load(config["artifactRepository"])["archiveLogs"]
 
 
 def test_the_kinds_that_controllers_watch_are_defined(objects: Objects) -> None:

@@ -121,7 +121,8 @@ imagePullPolicy: {{ $image.pullPolicy }}
 securityContext: {{- include "sluice.containerSecurity" $root | nindent 2 }}
 {{- end }}
 
-{{- /* kfp.logKeyFormat: where Argo archives logs and the UI reads them. Argo expands the placeholders. */ -}}
+{{- /* kfp.logKeyFormat: where Argo archives logs and the UI reads them. Argo expands the placeholders.
+       It omits the Workflow, whose name the UI derives wrongly from the Pod of a task with retries. */ -}}
 {{- define "kfp.logKeyFormat" -}}
-private-artifacts/{{ "{{workflow.namespace}}/{{workflow.name}}/{{pod.name}}" }}
+private-artifacts/{{ "{{workflow.namespace}}/{{pod.name}}" }}
 {{- end }}

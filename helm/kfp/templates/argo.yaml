@@ -34,6 +34,8 @@ data:
       {{- end }}
   workflowDefaults: |
     spec:
+      # The UI then reads their logs from the archive. A failed Pod stays until its Workflow is deleted.
+      podGC: {strategy: OnPodSuccess}
       ttlStrategy: {secondsAfterCompletion: 3600}
       templateDefaults:
         # Retry a failed container as its step specifies. Do not retry a DAG, which has no exit code.

@@ -150,6 +150,7 @@ def test_a_step_whose_program_fails_is_retried(double, kubeflow, name) -> None:
         double.paint(run, "SUCCEEDED", {"wait-in-vain": "SUCCEEDED"})
     seen = eventually(lambda: ended(kubeflow, run), within=900, every=5)
     assert seen.state == "SUCCEEDED"
+    assert seen.workflow
 
 
 def ended(kubeflow: Kubeflow, run: str) -> RunStatus | None:

@@ -218,6 +218,7 @@ class KubeflowDouble:
             "run_id": run,
             "task_id": str(uuid4()),
             "display_name": name,
+            "child_tasks": [{"pod_name": f"train-{run[:5]}-{len(name)}"}],
             "start_time": START.isoformat(),
             "state": state,
             **ended,

@@ -1,6 +1,7 @@
 """The Kubeflow training pipeline of a project, and its schedule."""
 
-from collections.abc import Mapping
+import os
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -61,10 +62,17 @@ class TrainingPipeline:
         make_absolute(path).write_text(text, encoding="utf-8")
 
     @public
-    def upload(self) -> list[str]:
-        """Upload the project's local sources to the object store, and return their URIs."""
-        from sluice.services.training.installation import upload_project
+    def upload(self, paths: PathLike | Sequence[PathLike] | None = None) -> list[str]:
+        """Upload the project's local sources to the object store, and return their URIs.
 
+        Args:
+            paths: The files to upload instead, which need no project.
+        """
+        from sluice.services.training.installation import upload_files, upload_project
+
+        if paths:
+            named = [paths] if isinstance(paths, str | os.PathLike) else paths
+            return upload_files(self._options.target, [make_absolute(one) for one in named])
         return upload_project(self._options)
 
     @public

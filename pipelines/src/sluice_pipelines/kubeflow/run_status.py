@@ -33,6 +33,8 @@ class RunStatus:
     steps: tuple[Step, ...]
     errors: tuple[str, ...] = ()
     """Kubeflow's error messages, formatted as `step: message`."""
+    workflow: str = ""
+    """The name of Argo's Workflow, with which the name of each of the run's Pods starts."""
 
     @property
     def has_ended(self) -> bool:
@@ -52,12 +54,15 @@ def parse_run(run: Any) -> RunStatus:
     errors = [_format_error(task) for task in ours if _message(task) or task.state == "FAILED"]
     if run.error and run.error.message:
         errors.append(str(run.error.message))
+    # Kubeflow 2.17 reports the ID of Argo's node, WORKFLOW-HASH, as the name of a Pod.
+    nodes = (one.pod_name for task in details for one in task.child_tasks or () if one.pod_name)
     return RunStatus(
         id=run.run_id,
         name=run.display_name or run.run_id,
         state=run.state or "PENDING",
         steps=_collect_steps(ours),
         errors=tuple(errors),
+        workflow=next(nodes, "").rpartition("-")[0],
     )
 
 

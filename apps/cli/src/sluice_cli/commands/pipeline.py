@@ -57,6 +57,10 @@ def compile_pipeline(
 @with_target_excluding(home=False)
 def upload_raw_data(
     target: Target,
+    paths: Annotated[
+        list[Path] | None,
+        typer.Argument(help="files to upload instead of a project's sources", show_default=False),
+    ] = None,
     file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
 ) -> None:
@@ -65,13 +69,17 @@ def upload_raw_data(
     With --namespace, they go to the installation's object store, and `base` is optional. Otherwise,
     the store and its credentials are read from AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID and
     AWS_SECRET_ACCESS_KEY.
+
+    Files that you name need no project. They go to a new folder in the installation's object store,
+    and you can enter their URIs in the Kubeflow UI.
     """
-    from sluice.services.training.installation import upload_project
+    from sluice.services.training.installation import upload_files, upload_project
     from sluice.services.training.remote import PipelineOptions
 
     from sluice_cli.output import print_line
 
-    for uri in upload_project(PipelineOptions(file=file, settings=settings, target=target)):
+    given = PipelineOptions(file=file, settings=settings, target=target)
+    for uri in upload_files(target, paths) if paths else upload_project(given):
         print_line(f"uploaded {uri}")
 
 

@@ -1,7 +1,9 @@
 """`sluice train -n`: uploads the local sources, and trains with the installation's settings."""
 
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urlsplit
 
@@ -15,7 +17,7 @@ from sluice_components.registry import connect as connect_registry
 from sluice_components.table.file import format_size
 from sluice_core.yaml_loader import load_yaml
 from sluice_kube.errors import ClusterError
-from sluice_kube.resources import JOB, POD, name_of
+from sluice_kube.resources import JOB
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.settings import FILE
 
@@ -23,15 +25,18 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.cluster.sources import (
     LocalSources,
     find_local_sources,
+    find_named_files,
     upload_unchanged,
 )
 from sluice.services.installation.cluster_services import ClusterServices, connect
 from sluice.services.installation.component import PORTS, Component
+from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, show_steps
 from sluice.services.training.job import TrainingJob, start_job
 from sluice.services.training.remote import (
     PipelineOptions,
     RemoteMode,
+    find_workflow,
     resume_run,
     train_in_kubeflow,
     train_in_pods,
@@ -63,6 +68,14 @@ def upload_project(options: PipelineOptions) -> list[str]:
         sources = find_local_sources(options.load_project(), options.file.parent)
         base = upload_local_sources(sources, installation)
         return [join_address(base, path) for path in sources.files]
+
+
+def upload_files(target: Target, paths: Sequence[Path]) -> list[str]:
+    """Upload files to one folder of the installation's object store, and return their URIs."""
+    sources = find_named_files(paths)
+    with connect(target) as installation:
+        base = upload_local_sources(sources, installation)
+    return [join_address(base, path) for path in sources.files]
 
 
 def add_installed_settings(
@@ -184,18 +197,20 @@ class ClusterTraining:
         result = train_in_kubeflow(options, wait=self.mode.wait, key=self.mode.key)
         if not self.mode.wait or settings.tracking_uri:
             return result
-        return result | self._find_model(project, result["run"])
+        return result | self._find_model(
+            project, result["run"], find_workflow(settings, result["run"])
+        )
 
-    def _find_model(self, project: Project, run: str) -> Plain:
+    def _find_model(self, project: Project, run: str, workflow: str) -> Plain:
         """Return the version that a run registered. Kubeflow's API does not report outputs."""
-        installation, name = self.installation, project.registered_name
-        registry = connect_registry(installation.open_registry())
-        pods = installation.api.list(POD, installation.namespace, selector=f"pipeline/runid={run}")
-        names = {name_of(pod) for pod in pods}
+        name, registry = (
+            project.registered_name,
+            connect_registry(self.installation.open_registry()),
+        )
         for version in registry.search_model_versions(
             f"name='{name}'", order_by=["last_updated_timestamp DESC"], max_results=1000
         ):
-            if version.tags.get(KUBEFLOW_POD_TAG) in names:
+            if version.tags.get(KUBEFLOW_POD_TAG, "").startswith(f"{workflow}-"):
                 model, digest = f"models:/{name}/{version.version}", version.tags[DIGEST_TAG]
                 inform(f"{model}  {digest[:19]}")
                 return {"model": model, "digest": digest}

@@ -257,6 +257,11 @@ def delete_schedules(settings: ClusterSettings, name: str) -> tuple[int, int]:
     return gone.count(True), gone.count(False)
 
 
+def find_workflow(settings: ClusterSettings, run: str) -> str:
+    """Return `RunStatus.workflow`, which outlasts the run's Pods."""
+    return _connect(settings).get_run_status(run).workflow
+
+
 def _connect(settings: ClusterSettings) -> Kubeflow:
     return Kubeflow(settings.host, namespace=settings.namespace, pages=settings.pages)
 

@@ -5,7 +5,8 @@ upload that have since been deleted, or those of another user with the same proj
 """
 
 import hashlib
-from collections.abc import Iterator, Mapping
+import os
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -56,6 +57,20 @@ def find_local_sources(project: Project, folder: Path) -> LocalSources:
     """
     reject_local_tables(project, folder)
     return LocalSources(name=project.name, files=list_local_files(project, folder))
+
+
+def find_named_files(paths: Sequence[Path]) -> LocalSources:
+    """List files without a project. They keep their places relative to each other.
+
+    Raises:
+        SourceError: A file does not exist.
+    """
+    absolute = [Path(os.path.abspath(one)) for one in paths]  # noqa: PTH100 - a link keeps its name
+    folder = Path(os.path.commonpath([one.parent for one in absolute]))
+    files: dict[str, TableFile] = {}
+    for path in absolute:
+        files |= _list_files(folder, str(path.relative_to(folder)))
+    return LocalSources(name="files", files=files)
 
 
 def list_local_files(project: Project, folder: Path) -> dict[str, TableFile]:
