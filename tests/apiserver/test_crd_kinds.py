@@ -162,8 +162,11 @@ def test_a_kind_is_found_by_its_short_name_and_its_category(
 def test_kubectl_shows_the_state_of_a_rollout(control_plane, client, namespace) -> None:
     created(client, namespace, deployment())
     put_status(client, namespace, STATUS.to_dict())
-    row = shown(control_plane, namespace, "mdep", "churn")
+    first = ["NAME", "READY", "PHASE", "MODEL", "CANDIDATE-MODEL", "STEP", "VERDICT", "AGE"]
+    assert list(shown(control_plane, namespace, "mdep", "churn")) == first
+    row = shown(control_plane, namespace, "mdep", "churn", "-o", "wide")
     del row["AGE"]
+    assert "Waiting for slo; 240 s left" in row.pop("MESSAGE")
     assert row == {
         "NAME": "churn",
         "PHASE": "Progressing",
@@ -177,10 +180,6 @@ def test_kubectl_shows_the_state_of_a_rollout(control_plane, client, namespace) 
         "MODEL": "churn/1",
         "CANDIDATE-MODEL": "churn/2",
     }
-    assert (
-        "Waiting for slo; 240 s left"
-        in shown(control_plane, namespace, "mdep", "churn", "-o", "wide")["MESSAGE"]
-    )
 
 
 def test_kubectl_shows_runs_and_actions(control_plane, client, namespace) -> None:

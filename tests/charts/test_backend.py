@@ -1,6 +1,9 @@
 """`global.backend` selects what the charts install."""
 
 import pytest
+from sluice.services.doctor.crds import check_crd_version
+from sluice.services.doctor.result import CheckStatus
+from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.charts.helm import (
     WITHOUT_SELDON,
     HelmError,
@@ -25,6 +28,17 @@ def test_one_value_selects_the_objects_and_the_permissions(backend, has_seldon, 
     assert any("deployments" in rule["resources"] for rule in rules) == has_template
     readers = [name for name, pod in pods(objects) if "SLUICE_BACKEND" in str(pod)]
     assert readers == ["Deployment sluice-operator"] * has_template
+
+
+def test_without_seldon_new_deployments_get_the_kubernetes_type_and_doctor_accepts_that():
+    objects = rendered(profile("kind", WITHOUT_SELDON))
+    crd = named(objects, "CustomResourceDefinition", "modeldeployments.sluice.dev")
+    (wanted,), (seen,) = (
+        one["spec"]["versions"] for one in (build_definition(MODEL_DEPLOYMENT), crd)
+    )
+    backend = seen["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["backend"]
+    assert backend["default"]["type"] == backend["properties"]["type"]["default"] == "Kubernetes"
+    assert check_crd_version("", wanted, seen, "").status is CheckStatus.OK
 
 
 def test_only_the_download_gets_the_keys_of_the_object_store():

@@ -2,7 +2,12 @@
        keeps them and every ModelDeployment. */ -}}
 {{- if .Values.crds.install }}
 {{- range $path, $_ := .Files.Glob "files/definitions/*.yaml" }}
+{{- $text := $.Files.Get $path }}
+{{- /* Without Seldon, a new deployment shows the backend that serves it. */}}
+{{- if not (include "sluice.hasSeldon" $) }}
+{{- $text = regexReplaceAll "(?m)^( +(type|default)): SeldonV2$" $text "${1}: Kubernetes" }}
+{{- end }}
 ---
-{{ $.Files.Get $path }}
+{{ $text }}
 {{- end }}
 {{- end }}

@@ -115,8 +115,9 @@ def test_every_value_of_a_chart_is_accepted(charts):
 
 
 def list_columns(version):
-    """The printer columns, without their help texts."""
-    return [one | {"description": ""} for one in version.get("additionalPrinterColumns", [])]
+    """The printer columns of `-o wide`, without their help texts."""
+    columns = version.get("additionalPrinterColumns", [])
+    return [one | {"description": "", "priority": 1} for one in columns]
 
 
 @pytest.mark.slow

@@ -24,39 +24,43 @@ spec:
     subresources:
       status: {}
     additionalPrinterColumns:
-    - name: Phase
-      type: string
-      jsonPath: .status.phase
-    - name: Step
-      type: string
-      jsonPath: .status.step.display
-    - name: Weight
-      type: integer
-      jsonPath: .status.traffic.desiredWeight
-    - name: Observed
-      type: integer
-      jsonPath: .status.traffic.observedWeight
-    - name: Verdict
-      type: string
-      jsonPath: .status.verdict
-    - name: Stable
-      type: string
-      jsonPath: .status.stable.name
-    - name: Candidate
-      type: string
-      jsonPath: .status.candidate.name
     - name: Ready
       type: string
       jsonPath: .status.conditions[?(@.type=="Ready")].status
+    - name: Phase
+      type: string
+      jsonPath: .status.phase
     - name: Model
       type: string
       jsonPath: .status.stable.model
     - name: Candidate-Model
       type: string
       jsonPath: .status.candidate.model
+    - name: Step
+      type: string
+      jsonPath: .status.step.display
+    - name: Verdict
+      type: string
+      jsonPath: .status.verdict
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
+    - name: Weight
+      type: integer
+      jsonPath: .status.traffic.desiredWeight
+      priority: 1
+    - name: Observed
+      type: integer
+      jsonPath: .status.traffic.observedWeight
+      priority: 1
+    - name: Stable
+      type: string
+      jsonPath: .status.stable.name
+      priority: 1
+    - name: Candidate
+      type: string
+      jsonPath: .status.candidate.name
+      priority: 1
     - name: Message
       type: string
       jsonPath: .status.message
@@ -4037,7 +4041,7 @@ spec:
                 items:
                   type: string
                   maxLength: 4096
-                maxItems: 8
+                maxItems: 64
               attempt:
                 description: Number of the current attempt. Its RolloutRun records every decision.
                 type: integer

@@ -655,11 +655,12 @@ def _condition(
 ) -> Plain:
     status = "Unknown" if condition.status is None else str(condition.status)
     same = before is not None and before["status"] == status
+    is_idle = condition.type == "Reconciling" and not condition.status  # it would repeat an error
     return {
         "type": condition.type,
         "status": status,
         "reason": condition.reason,
-        "message": format_message(condition.message),
+        "message": "" if is_idle else format_message(condition.message),
         "observedGeneration": generation,
         "lastTransitionTime": before["lastTransitionTime"]
         if same and before

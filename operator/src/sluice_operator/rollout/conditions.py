@@ -218,11 +218,14 @@ def _stalled(
 def _candidate_ready(status: Status, serving: ServingStatus) -> Condition:
     judged = status.judged_revision
     ready = judged is not None and judged.name in serving.ready
+    message = _format_readiness(judged.name, serving) if judged else "there is no candidate"
+    if judged and not ready and status.phase is Phase.FAILED:
+        message = f"{judged.name} has failed; see the condition Stalled"
     return Condition(
         type="CandidateReady",
         status=ready,
         reason="Ready" if ready else "NotReady" if judged else "NoCandidate",
-        message=_format_readiness(judged.name, serving) if judged else "there is no candidate",
+        message=message,
     )
 
 

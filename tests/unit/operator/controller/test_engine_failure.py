@@ -148,6 +148,20 @@ def test_a_first_model_is_adopted_once_it_is_in_the_registry(operator):
     assert operator.status["phase"] == "Healthy"
 
 
+def test_only_one_condition_states_why_a_model_failed(operator):
+    def list_reporters():
+        return [one["type"] for one in operator.status["conditions"] if V2 in one["message"]]
+
+    operator.world.refusals[V2] = ModelUnknownError
+    operator.apply(V2, **SHORT)
+    operator.run(5)
+    assert list_reporters() == ["Stalled"]
+    for uri in (V1, V2):
+        operator.apply(uri, **SHORT)
+        operator.run(60)
+    assert list_reporters() == ["RolledBack"]
+
+
 def test_an_unavailable_registry_is_retried_without_stalling(serving):
     serving.world.refusals[V2] = StorageUnknownError
     serving.apply(V2, **SHORT)

@@ -25,6 +25,8 @@ HELM_RELEASE = "meta.helm.sh/release-name"
 HELM_NAMESPACE = "meta.helm.sh/release-namespace"
 DESCRIPTIONS = re.compile(rf"(?<!\.properties)\.description$|^{VERSION}\.additionalPrinterColumns")
 """Matches documentation-only paths in a CRD, but not a field that is named `description`."""
+DEFAULT_BACKEND = re.compile(r"\.backend\.(default\.type|properties\.type\.default): 'Kubernetes' ")
+"""Matches the differences that the chart makes in an installation without Seldon."""
 MAX_SHOWN = 60
 """The maximum number of characters shown of a differing value."""
 Found = Plain | Unknown | None
@@ -64,7 +66,8 @@ def check_crd(wanted: Plain, seen: Found, installation: Installation) -> CheckRe
 
 def check_crd_version(subject: str, wanted: Plain, seen: Plain, step: str) -> CheckResult:
     """Compare a CRD with this version of Sluice, and report the first difference."""
-    found = list(find_differences(wanted, seen, VERSION))
+    every = find_differences(wanted, seen, VERSION)
+    found = [place for place in every if not DEFAULT_BACKEND.search(place)]
     matter = [place for place in found if not _is_description(place)]
     if matter:
         message = f"the CRD is from another version of Sluice; first difference at {matter[0]}"
