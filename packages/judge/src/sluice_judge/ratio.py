@@ -217,7 +217,10 @@ def lower_bound(curve: FloatArray, ratios: FloatArray, alpha: float) -> float | 
 def _upper(curve: FloatArray, ratios: FloatArray, alpha: float) -> float | None:
     """Return the smallest ratio for which ratios down to its fifth reject "at least this"."""
     padded = np.concatenate((np.full(_REACH, -np.inf), curve))
-    wealth = np.exp(np.minimum(padded[_UNDER] - curve[:, None], _LOG_CAP))
+    # without these variables, mypy spends minutes on the overloads of the nested calls
+    gains: FloatArray = padded[_UNDER] - curve[:, None]
+    capped: FloatArray = np.minimum(gains, _LOG_CAP)
+    wealth = np.exp(capped)
     kept = np.flatnonzero(np.add.reduce(wealth, axis=-1) < _REACH / alpha)
     first = int(kept[-1]) + 1
     return float(ratios[first]) if first < len(ratios) else None

@@ -265,7 +265,10 @@ class Evidence:
         sums = np.array([known.get(start, np.zeros(2)) for start in self.history.starts])
         weights = np.minimum(self.history.rows / np.maximum(sums[:, 0], 1), 1)
         replayed = self.replays.compute_sums(self.history)
-        return np.asarray(np.cumsum(np.maximum(sums * weights[:, None], replayed), axis=0))
+        # without these variables, mypy spends minutes on the overloads of the nested calls
+        weighted: Floats = sums * weights[:, None]
+        larger: Floats = np.maximum(weighted, replayed)
+        return np.cumsum(larger, axis=0)
 
     @cached_property
     def _batch_periods(self) -> Floats:
