@@ -100,8 +100,9 @@ def test_a_table_reads_the_same_in_every_dialect(tmp_path, seed):
     table = list(rows(dice))
     dialect, lines = save(tmp_path, table, dice)
     file = TableFile.from_path(tmp_path / "table")
+    encoding = None if dialect["encoding"].startswith("utf-8") else dialect["encoding"]
 
-    found = profile_table([file], TableFormat())
+    found = profile_table([file], TableFormat(encoding=encoding))
 
     assert {column.name: column.type.value for column in found.columns} == TYPES, dialect
     assert found.doubts == ()

@@ -1,7 +1,14 @@
 """What `sluice ask` knows about a model's inputs before it reads a table."""
 
 import pytest
-from sluice.services.serving.ask import Result, Row, describe_columns, format_cells
+from sluice.services.serving.ask import (
+    Question,
+    Result,
+    Row,
+    _locate_table,
+    describe_columns,
+    format_cells,
+)
 from sluice_cli.main import app
 from sluice_client import Prediction
 from sluice_components.project.load import load_project
@@ -17,6 +24,18 @@ def test_input_types_come_from_the_model_and_timestamps_from_the_project(tmp_pat
     datatypes = {"signed_up": "BYTES", "city": "BYTES", "age": "FP64"}
     types = [column.type for column in describe_columns(datatypes, project)]
     assert types == [ColumnType.TIMESTAMP, ColumnType.STRING, ColumnType.FLOAT]
+
+
+def test_a_format_option_overrides_only_that_setting_of_the_project(tmp_path):
+    (file := tmp_path / "sluice.yaml").write_text(commented_template("loyal"))
+    project = load_project(file)
+    source = project.source.model_copy(update={"encoding": "cp1251", "separator": ";"})
+    options = {"name": "loyal", "url": "", "target": None, "table": "a.csv", "rows": 1}
+    question = Question(**options, project=file, source={"encoding": "utf-16"})
+
+    _, found = _locate_table(question, "a.csv", project.model_copy(update={"source": source}))
+
+    assert (found.encoding, found.separator) == ("utf-16", ";")
 
 
 def format_outputs(outputs):

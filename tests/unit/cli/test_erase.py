@@ -115,15 +115,15 @@ def test_subjects_come_from_a_file_or_standard_input(shop, monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("name", "content"),
+    ("name", "content", "options"),
     [
-        ("unicode.txt", f'"{ANN}"\r\n1\t\r\n'.encode("utf-16")),
-        ("people.csv", f'\ufeff"{ANN}";;\r\n;;\r\n1\xa0;;\r\n'.encode()),
+        ("unicode.txt", f'"{ANN}"\r\n1\t\r\n'.encode("utf-16"), ["--encoding", "utf-16"]),
+        ("people.csv", f'\ufeff"{ANN}";;\r\n;;\r\n1\xa0;;\r\n'.encode(), []),
     ],
 )
-def test_a_file_from_a_spreadsheet_is_read(shop, name, content):
+def test_a_file_from_a_spreadsheet_is_read(shop, name, content, options):
     (shop / name).write_bytes(content)
-    assert erase(shop, "-f", name, "--yes")["unknown"] == []
+    assert erase(shop, "-f", name, *options, "--yes")["unknown"] == []
     assert list_users(shop) == [BOB, "2"]
 
 
@@ -136,7 +136,9 @@ def test_a_file_from_a_spreadsheet_is_read(shop, name, content):
             "line 2 of people.csv is a number that a spreadsheet has rounded",
         ),
         (b"PK\x03\x04", "is a workbook"),
-        ("Zoë".encode("cp1252"), "is not UTF-8"),
+        ("Zoë".encode("cp1252"), "is not utf-8"),
+        ("1\r\n".encode("utf-16"), "--encoding utf-16"),
+        ("1\r\n2\r\n".encode("utf-16-le"), "control character"),
     ],
 )
 def test_a_file_that_would_be_misread_erases_nothing(shop, content, expected):

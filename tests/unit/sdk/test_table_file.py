@@ -29,10 +29,6 @@ def read(folder: Path, content: bytes, encoding: str | None = None) -> list[tupl
     [
         PLAIN.encode(),
         PLAIN.encode("utf-8-sig"),
-        PLAIN.encode("utf-16"),
-        PLAIN.encode("utf-16-le"),
-        PLAIN.encode("utf-16-be"),
-        PLAIN.encode("utf-32"),
         PLAIN.replace("\n", "\r\n").encode(),
         PLAIN.replace("\n", "\r").encode(),
         PLAIN.replace(",", ";").encode(),
@@ -59,16 +55,13 @@ def test_the_format_of_a_file_is_detected_from_its_content(tmp_path, content):
     assert read(tmp_path, content) == [("ä1", "1"), ("b2", "0")]
 
 
-def test_a_windows_code_page_must_be_specified(tmp_path):
-    content = PLAIN.encode("cp1252")
-    with raises(LedgerError, "InvalidEncoding", "csv:2", "request_id", "UTF-8"):
-        read(tmp_path, content)
-    assert read(tmp_path, content, "cp1252")[0] == ("ä1", "1")
-
-
-def test_unused_columns_may_have_any_code_page(tmp_path):
-    content = "größe,request_id,label\nklein,b2,0\n".encode("cp1252")
-    assert read(tmp_path, content) == [("b2", "0")]
+@pytest.mark.parametrize("encoding", ["cp1252", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("text", [PLAIN, '[{"request_id": "ä1", "label": 1}]'], ids=["csv", "json"])
+def test_another_encoding_must_be_specified(tmp_path, text, encoding):
+    with pytest.raises(LedgerError, match=f"not valid utf-8 .* --encoding {encoding}$") as caught:
+        read(tmp_path, text.encode(encoding))
+    assert caught.value.code == "InvalidEncoding"
+    assert read(tmp_path, text.encode(encoding), encoding)[0] == ("ä1", "1")
 
 
 @pytest.mark.parametrize(

@@ -25,14 +25,14 @@ _HEADLINES = {
 }
 
 
-def read_subjects(arguments: Sequence[str], file: Path | None) -> list[str]:
+def read_subjects(arguments: Sequence[str], file: Path | None, encoding: str | None) -> list[str]:
     """Return the arguments, and then the lines of the file that are not blank."""
     if "-" in arguments:
         raise typer.BadParameter("to read subjects from standard input, use --file -")
     listed = []
     if file is not None:
         content = sys.stdin.buffer.read() if str(file) == "-" else file.read_bytes()
-        listed = parse_subject_file(content, file)
+        listed = parse_subject_file(content, file, encoding)
     return procedure.parse_subjects([*arguments, *listed])
 
 

@@ -133,7 +133,7 @@ class Outcomes(ClientBase):
                 has the columns `request_id`, `label` and optionally `row` and
                 `deployment`.
             correct: Whether to replace earlier labels that differ.
-            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            encoding: The encoding of a text file that is not UTF-8, such as `utf-16` or `cp1252`.
             incremental: Whether to stream a table of any size, and skip what earlier calls have
                 imported. An invalid row then rejects only itself. The next four imply this.
             query: A SELECT statement or a table name, if `path` is a database.
@@ -181,7 +181,7 @@ class Outcomes(ClientBase):
             path: A file, folder, glob pattern or URL, in any format that training reads. The table
                 has the columns `event_id`, `request_id`, `name`, `value` and optionally `row` and
                 `deployment`.
-            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            encoding: The encoding of a text file that is not UTF-8, such as `utf-16` or `cp1252`.
             deployment: The only deployment for which the events count. By default, they count
                 for all.
 

@@ -138,7 +138,7 @@ class Predictions(Outcomes):
             prediction: The column with the predictions.
             score: The column with the probabilities. If you name neither column, `prediction` and
                 `score` are read. Otherwise, only the named ones are read.
-            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            encoding: The encoding of a text file that is not UTF-8, such as `utf-16` or `cp1252`.
 
         Raises:
             InvalidInputError: A line is invalid, and nothing was stored. Or some rows were

@@ -80,7 +80,7 @@ class Reviews(ClientBase):
             path: The completed table, or Label Studio's JSON or JSON-MIN export.
             by: The name of the labeller, for rows that specify none. Defaults to your login name.
             correct: Whether to replace earlier labels that differ.
-            encoding: The encoding of a text file that is not UTF-8 or UTF-16, such as `cp1252`.
+            encoding: The encoding of a text file that is not UTF-8, such as `utf-16` or `cp1252`.
 
         Raises:
             InvalidInputError: The file is invalid, and nothing was stored. Or some labels are not

@@ -375,7 +375,7 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
 
 
 def tell_format(profile: TableProfile) -> Iterator[str]:
-    """Yield the findings about the header and the encoding."""
+    """Yield the findings about the header."""
     for name in profile.repeated:
         yield f"{name}: not used, because several columns have this name; rename them in the file"
     for name, reason in _list_incomplete(profile):
@@ -385,11 +385,6 @@ def tell_format(profile: TableProfile) -> Iterator[str]:
         yield f"{what} without a name in the header: not used"
     if profile.format.header:
         yield "no header found, so the columns are numbered; name them in `header` and `schema`"
-    if profile.format.encoding == "cp1252":
-        yield (
-            "the file is not UTF-8 and was read as Windows-1252; if characters look wrong, change "
-            "`encoding`"
-        )
 
 
 def _tell_goal(goal: Goal) -> str:

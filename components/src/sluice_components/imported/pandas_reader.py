@@ -8,7 +8,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from sluice_components.table.file import TableFile, decode_stream, open_content
+from sluice_components.table.file import TableFile, decode_stream, explain_encoding, open_content
 from sluice_components.table.format import FileType, TableFormat
 from sluice_components.table.layout import BLANKS
 from sluice_components.table.read import choose_type, open_table
@@ -86,9 +86,9 @@ def _read_csv(
     assert layout is not None
     wanted = {" ".join(name.split()): name for name in missing}
     names = [wanted.get(name, f"\0{place}") for place, name in enumerate(layout.names)]
-    with open_content(file) as content:
+    with explain_encoding(file, layout.encoding), open_content(file) as content:
         return pd.read_csv(
-            decode_stream(content, layout.encoding, errors="replace"),
+            decode_stream(content, layout.encoding),
             sep=r"\s+" if layout.separator == BLANKS else layout.separator,
             skiprows=layout.first_line,
             names=names,

@@ -1,8 +1,6 @@
 """Reads a batch with the same format options as the model's training data."""
 
-import codecs
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import Any, Final, Self
 
 from pydantic import AliasPath, BaseModel, ConfigDict, Field
@@ -18,9 +16,8 @@ from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target
 from sluice_components.table.convert import SettledFormat
-from sluice_components.table.file import TableFile, read_head
+from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType
-from sluice_components.table.layout import find_encoding
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import choose_type, find_places, open_table
 from sluice_components.table.settle import ColumnEvidence
@@ -30,8 +27,6 @@ from sluice_components.table.units import keep_trained_unit
 _NUMBER_KEYS: Final = frozenset({"decimal", "thousands"})
 _CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing", "timezone"}
 _LAYOUT_KEYS: Final = frozenset({"separator", "skip", "sheet"})
-_GUESSED_ENCODING: Final = "cp1252"
-"""The encoding that is assumed for any text that is not Unicode."""
 
 
 class TrainingSource(BaseModel):
@@ -121,20 +116,14 @@ class TrainingSource(BaseModel):
         return CellRestorer(column, known, find_spelling(self.spellings, column.name))
 
     def inherit_layout(self, source: Source, file: TableFile, needed: Sequence[str]) -> Source:
-        """Return the source with training's layout, if that layout fits the file."""
-        kind = choose_type(file, source)
-        if kind in {FileType.CSV, FileType.JSON} and source.encoding is None:
-            with suppress(SourceError):  # reading reports invalid bytes if they matter
-                source = source.model_copy(update={"encoding": self._choose_encoding(file)})
-        if kind not in {FileType.CSV, FileType.EXCEL}:
+        """Return the source with training's layout, if that layout fits the file.
+
+        The encoding is not inherited, because a code page would also accept a UTF-8 file.
+        """
+        if choose_type(file, source) not in {FileType.CSV, FileType.EXCEL}:
             return source
         tried = (_fill(source, keys) for keys in self._list_layouts(source, file))
         return next((one for one in tried if _has_columns(file, one, needed)), source)
-
-    def _choose_encoding(self, file: TableFile) -> str:
-        found, trained = find_encoding(file, read_head(file)), self.source.encoding or "utf-8"
-        is_unicode = codecs.lookup(trained).name.startswith(("utf", "ascii"))
-        return trained if found == _GUESSED_ENCODING and not is_unicode else found
 
     def _list_layouts(self, source: Source, file: TableFile) -> Iterator[dict[str, Any]]:
         layout = self.source.model_dump(include=set(_LAYOUT_KEYS), exclude_none=True)

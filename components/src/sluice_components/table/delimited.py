@@ -20,6 +20,7 @@ from sluice_components.table.file import (
     TableFile,
     Utf8Stream,
     decode_stream,
+    explain_encoding,
     iter_lines,
     open_content,
 )
@@ -32,7 +33,6 @@ _BLOCK_ROWS: Final = 2**16
 _SCAN_BYTES: Final = 2**22
 _LEAST_ZEROS: Final = 64
 _SHOWN: Final = 60
-_UTF8: Final = frozenset({"utf-8", "utf-8-sig", "utf8", "ascii"})
 _NEWLINE, _QUOTE = ord("\n"), ord('"')
 _END_MARK: Final = "\x1e"
 """The start of a sentinel line appended to the text. Arrow silently reads an unclosed quote to the
@@ -104,9 +104,8 @@ def iter_line_numbers(file: TableFile, layout: Layout) -> Generator[NDArray[np.i
 @contextmanager
 def open_text(file: TableFile, layout: Layout) -> Iterator[Any]:
     """Open a file as UTF-8 text, without its totals and the spaces before opening quotes."""
-    with open_content(file) as content:
-        is_utf8 = layout.encoding.lower() in _UTF8
-        stream: Any = content if is_utf8 else Utf8Stream(content, layout.encoding)
+    with explain_encoding(file, layout.encoding), open_content(file) as content:
+        stream: Any = Utf8Stream(content, layout.encoding)
         if layout.has_late_quotes:
             stream = ConvertedStream(stream, _QuoteShifter(layout.separator).convert)
         is_aligned = layout.separator == BLANKS
@@ -233,12 +232,6 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
 
     try:
         yield on_row
-    except UnicodeDecodeError as error:
-        raise SourceError(
-            f"{file.name}: the file is not valid {layout.encoding}, or is truncated",
-            hint="correct or remove `encoding`",
-            code="EncodingMismatch",
-        ) from error
     except pa.ArrowInvalid as error:
         if odd:
             raise _build_error(file, layout, odd[0]) from error
@@ -249,9 +242,6 @@ def _arrow_errors(file: TableFile, layout: Layout) -> Iterator[Any]:
 
 def _refuse_text(file: TableFile, wrong: pa.ArrowInvalid) -> SourceError:
     what = str(wrong).partition("\n")[0][:200]
-    if "invalid UTF8" in what:
-        message = f"{file.name}: only part of the file is valid UTF-8; save it again as UTF-8"
-        return SourceError(f"{message}: {what}", without_data=message, code="MixedEncoding")
     if "straddl" in what:
         message = f"{file.name}: a row is megabytes long; look for a quote that is never closed"
         return SourceError(f"{message}: {what}", without_data=message, code="RowTooLong")
@@ -261,7 +251,7 @@ def _refuse_text(file: TableFile, wrong: pa.ArrowInvalid) -> SourceError:
 
 def _iter_text_lines(file: TableFile, layout: Layout) -> Iterator[str]:
     with open_text(file, layout) as stream:
-        yield from decode_stream(stream, "utf-8", errors="replace")
+        yield from decode_stream(stream, "utf-8")
 
 
 def _find_row(file: TableFile, layout: Layout, text: str) -> int:

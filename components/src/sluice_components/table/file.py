@@ -5,13 +5,14 @@ import codecs
 import gzip
 import hashlib
 import io
+import json
 import lzma
 import re
 import sys
 import zipfile
 import zlib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -19,6 +20,7 @@ from typing import Any, ClassVar, Final
 
 import numpy as np
 import pyarrow as pa
+from sluice_base.text import Phrase, Text
 from typing_extensions import override
 
 from sluice_components.errors import SourceError
@@ -33,6 +35,7 @@ _BROKEN: Final = (OSError, EOFError, zipfile.BadZipFile, lzma.LZMAError, zlib.er
 _BLOCK_BYTES: Final = 2**20
 _LONGEST_READ: Final = 2**25
 HEAD_BYTES: Final = 2**18
+SPECIFY_ENCODING: Final = "save it as UTF-8, or specify its encoding, for example with {}"
 _TYPE_BYTES: Final = 512
 _GZIP: Final = b"\x1f\x8b"
 _ZIP: Final = b"PK\x03\x04"
@@ -254,6 +257,12 @@ class Utf8Stream(ConvertedStream):
     def __init__(self, stream: Any, encoding: str) -> None:
         decoder = codecs.getincrementaldecoder(encoding)(errors="strict")
         super().__init__(stream, lambda block: decoder.decode(block, final=not block).encode())
+        self._is_wide = b"\n".decode(encoding, "ignore") != "\n"
+
+    @property
+    def lines(self) -> int | None:
+        """The number of lines read so far, if the encoding has one byte for a line feed."""
+        return None if self._is_wide else int(self._stream.lines)
 
 
 class _RawStream(io.RawIOBase):
@@ -281,9 +290,50 @@ def decode_stream(stream: Any, encoding: str, errors: str = "strict") -> io.Text
     return text
 
 
+def decode_text(file: TableFile, content: bytes, encoding: str, *, is_whole: bool = True) -> str:
+    """Decode a file's content or its start, without a byte order mark.
+
+    Raises:
+        SourceError: The content is not valid in this encoding.
+    """
+    with explain_encoding(file, encoding):
+        text = codecs.getincrementaldecoder(encoding)().decode(content, is_whole)
+        if "\0" in text[:4] and not json.detect_encoding(content).startswith("utf-8"):
+            raise UnicodeError  # most encodings accept the NUL bytes of UTF-16
+    return text.removeprefix("\ufeff")
+
+
+@contextmanager
+def explain_encoding(file: TableFile, encoding: str) -> Iterator[None]:
+    """Report a decoding error with its line. The parameter `encoding` is a value to suggest.
+
+    Raises:
+        SourceError: The file is not valid in this encoding.
+    """
+    try:
+        yield
+    except UnicodeError as error:
+        where, cause, other = file.name, "it has another encoding, or is damaged", "cp1252"
+        if not (found := json.detect_encoding(read_head(file, 4))).startswith(("utf-8", encoding)):
+            cause, other = f"it appears to be {found}", found
+        else:
+            with open_content(file) as stream, suppress(UnicodeError, StopIteration):
+                lines = enumerate(decode_stream(stream, encoding, "replace"), 1)
+                where += next(f":{number}" for number, line in lines if "\ufffd" in line)
+        option = Phrase(cli=f"--source encoding={other}", python="the same source option")
+        raise SourceError(
+            f"{where}: the file is not valid {encoding} ({cause})",
+            hint=Text(
+                SPECIFY_ENCODING, Text("`encoding: {}` under the source or {}", other, option)
+            ),
+            code="EncodingMismatch",
+            params={"encoding": other},
+        ) from error
+
+
 def iter_lines(file: TableFile, encoding: str) -> Iterator[str]:
     """Yield the lines of a text file, without a byte order mark."""
-    with open_content(file) as stream:
+    with explain_encoding(file, encoding), open_content(file) as stream:
         text = decode_stream(stream, encoding)
         longest, mark = file.most_memory // LONG_VALUE_FACTOR + 1, "\ufeff"
         while line := text.readline(longest):

@@ -82,7 +82,7 @@ class TableFormat(BaseModel):
     """`csv` (any delimiter), `parquet`, `excel`, `json` (including JSON Lines) or `avro`. If
     omitted, it is detected from the first bytes of the file."""
     encoding: Annotated[str, AfterValidator(_known_encoding)] | None = None
-    """Encoding of a text file, such as `utf-8`, `utf-16` or `cp1252`."""
+    """Encoding of a text file, such as `utf-16` or `cp1252`. Defaults to UTF-8."""
     separator: str | None = Field(default=None, min_length=1, max_length=1)
     """Field delimiter of a text file. A space matches any number of spaces."""
     skip: int | None = Field(default=None, ge=0)

@@ -1,10 +1,9 @@
-"""Detect the layout of a text file: encoding, separator, title lines and header.
+"""Detect the layout of a text file: separator, title lines and header.
 
 Detection uses the start of the file. A line that contains the project's expected column names is
 always taken as the header.
 """
 
-import codecs
 import csv
 import io
 import re
@@ -17,7 +16,7 @@ from typing import Final
 from sluice_package.portable.fields import fold_name
 
 from sluice_components.errors import SourceError
-from sluice_components.table.file import HEAD_BYTES, TableFile, format_size, open_content, read_head
+from sluice_components.table.file import HEAD_BYTES, TableFile, decode_text, format_size, read_head
 from sluice_components.table.format import TableFormat
 
 BLANKS: Final = " "
@@ -25,19 +24,9 @@ BLANKS: Final = " "
 _SEPARATORS: Final = (",", ";", "\t", "|")
 _ROWS: Final = 500
 _TITLE_ROWS: Final = 10
-_BOMS: Final = (
-    (codecs.BOM_UTF8, "utf-8-sig"),
-    (codecs.BOM_UTF32_LE, "utf-32"),
-    (codecs.BOM_UTF32_BE, "utf-32"),
-    (codecs.BOM_UTF16_LE, "utf-16"),
-    (codecs.BOM_UTF16_BE, "utf-16"),
-)
-_BLOCK_BYTES: Final = 2**22
 _LONGEST_HEADER: Final = 2**21
 _CUT_BYTES: Final = 8
 """The most bytes that decoding drops: a byte order mark and an incomplete last character."""
-_UTF8_LETTER: Final = re.compile(rb"\xc3[\x9f-\xbf]")
-"""An accented lowercase Latin letter in UTF-8. In cp1252, no word contains these two bytes."""
 _MOSTLY: Final = 0.5
 _SELDOM: Final = 0.1
 """The share of rows up to which a column counts as empty. Spreadsheets also save empty columns, and
@@ -70,7 +59,14 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     Raises:
         SourceError: The file is not text, or contains nothing that looks like a table.
     """
-    encoding, beginning = _read_beginning(file, stated.encoding, expected)
+    encoding = stated.encoding or "utf-8"
+    beginning = decode_text(file, _read_lines(file), encoding, is_whole=False)
+    if "\0" in beginning and not _has_sound_columns(beginning, expected):
+        raise SourceError(
+            f"{file.name}: not a table: the file is binary, or contains NUL characters",
+            hint="save it again as CSV",
+            code="NotATable",
+        )
     lines = io.StringIO(beginning, newline="").readlines()
     if (
         len(lines) == 1
@@ -107,21 +103,6 @@ def find_layout(file: TableFile, stated: TableFormat, expected: Collection[str] 
     return replace(layout, has_late_quotes=has_late_quotes)
 
 
-def _read_beginning(
-    file: TableFile, stated: str | None, expected: Collection[str]
-) -> tuple[str, str]:
-    """Return the encoding and the first lines, tolerating invalid bytes in unused columns."""
-    head = _read_lines(file)
-    try:
-        encoding = stated or find_encoding(file, head)
-        return encoding, _decode(file, head, encoding)
-    except SourceError:
-        text = head.decode("utf-8-sig", errors="replace")
-        if (stated or "utf-8").lower() != "utf-8" or not _has_sound_columns(text, expected):
-            raise
-        return "utf-8", text
-
-
 def _read_lines(file: TableFile) -> bytes:
     """Return the start of a file, with more of it if one line takes up most of that."""
     size = HEAD_BYTES
@@ -134,51 +115,11 @@ def _read_lines(file: TableFile) -> bytes:
 
 
 def _has_sound_columns(text: str, expected: Collection[str]) -> bool:
-    """Return whether the first row names expected columns whose cells are valid text."""
+    """Return whether the first row names expected columns whose cells have no NUL characters."""
     rows = [row for _, row in split_rows(text, _find_separator(text, expected))]
     places = [place for place, name in enumerate(rows[0] if rows else ()) if name in expected]
     cells = "".join(row[place] for row in rows for place in places if place < len(row))
-    return bool(places) and "\x00" not in cells and "\ufffd" not in cells
-
-
-def find_encoding(file: TableFile, head: bytes) -> str:
-    """Detect a file's encoding from its BOM, from NUL bytes, or by decoding all of it.
-
-    Raises:
-        SourceError: Only part of the file is UTF-8.
-    """
-    if encoding := find_unicode_encoding(head):
-        return encoding
-    decoder = codecs.getincrementaldecoder("utf-8")()
-    with open_content(file) as stream:
-        try:
-            while block := stream.read(_BLOCK_BYTES):
-                decoder.decode(block)
-            decoder.decode(b"", final=True)
-        except UnicodeDecodeError as error:
-            _require_one_encoding(file, head, error)
-            return "cp1252"
-    return "utf-8"
-
-
-def find_unicode_encoding(head: bytes) -> str | None:
-    """Return the encoding that a BOM or the NUL bytes of UTF-16 indicate, or None."""
-    for mark, encoding in _BOMS:
-        if head.startswith(mark):
-            return encoding
-    if head[:4096].count(0) > 1:
-        return "utf-16-le" if head[1:2] == b"\x00" else "utf-16-be"
-    return None
-
-
-def _require_one_encoding(file: TableFile, head: bytes, wrong: UnicodeDecodeError) -> None:
-    if _UTF8_LETTER.search(head) or _UTF8_LETTER.search(wrong.object):
-        raise SourceError(
-            f"{file.name}: only part of the file is valid UTF-8, so it may be truncated,"
-            " concatenated from several files, or in another encoding",
-            hint="save it again as UTF-8, or set `encoding` under the source",
-            code="MixedEncoding",
-        ) from wrong
+    return bool(places) and "\0" not in cells
 
 
 def split_rows(text: str, separator: str) -> list[tuple[int, list[str]]]:
@@ -242,24 +183,6 @@ def _find_used_places(rows: Sequence[Row], width: int) -> list[int]:
     counts = [sum(bool(row[place]) for row in whole) for place in range(width)]
     used = [place for place, count in enumerate(counts) if count > _SELDOM * len(whole)]
     return used or list(range(width))
-
-
-def _decode(file: TableFile, head: bytes, encoding: str) -> str:
-    try:
-        text = codecs.getincrementaldecoder(encoding)().decode(head)
-    except UnicodeDecodeError as error:
-        raise SourceError(
-            f"{file.name}: the file is not valid {encoding} (byte {error.start})",
-            hint="correct or remove `encoding`",
-            code="EncodingMismatch",
-        ) from error
-    if "\x00" in text:
-        raise SourceError(
-            f"{file.name}: not a table: the file is binary, or contains NUL characters",
-            hint="save it again as CSV",
-            code="NotATable",
-        )
-    return text.removeprefix("\ufeff")
 
 
 def _find_separator(text: str, expected: Collection[str]) -> str:

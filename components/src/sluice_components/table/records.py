@@ -25,6 +25,8 @@ from sluice_components.table.file import (
     LONG_VALUE_FACTOR,
     TableFile,
     decode_stream,
+    decode_text,
+    explain_encoding,
     iter_lines,
     open_content,
     read_head,
@@ -37,7 +39,6 @@ from sluice_components.table.json_numbers import (
     shorten_floats,
     unquote_numbers,
 )
-from sluice_components.table.layout import find_encoding
 from sluice_components.table.width import require_filled
 
 _INT64: Final = range(-(2**63), 2**63)
@@ -70,7 +71,7 @@ def read_json(file: TableFile, encoding: str | None = None) -> Records:
     Raises:
         SourceError: A line is not JSON, or the document holds no table.
     """
-    records, lines = _load_json(file, encoding or find_encoding(file, read_head(file)))
+    records, lines = _load_json(file, encoding or "utf-8")
     return _build_records(file, records, lines)
 
 
@@ -84,7 +85,7 @@ def _load_json(file: TableFile, encoding: str) -> _Parsed:
     _require_room(file)
     with _explain_text_errors(file, encoding):
         with open_content(file) as stream:
-            text = stream.read().decode(encoding).removeprefix("\ufeff")
+            text = decode_text(file, stream.read(), encoding)
         return _parse_text(file, text if "\n" in text else text.replace("\r", "\n"))
 
 
@@ -122,9 +123,8 @@ def iter_numbered_json(
     file: TableFile, encoding: str | None = None
 ) -> Iterator[tuple[int, dict[str, Any]]]:
     """Yield each record with its line, or with its number if the file is one document."""
-    head = read_head(file)
-    encoding = encoding or find_encoding(file, head)
-    start = head.decode(encoding, errors="replace").removeprefix("\ufeff").strip()
+    encoding = encoding or "utf-8"
+    start = decode_text(file, read_head(file), encoding, is_whole=False).strip()
     first, *others = re.split(r"[\r\n]", start, maxsplit=1)
     with _explain_text_errors(file, encoding):
         if start.startswith("["):
@@ -162,13 +162,8 @@ def _iter_list(file: TableFile, stream: TextIO) -> Iterator[dict[str, Any]]:
 @contextmanager
 def _explain_text_errors(file: TableFile, encoding: str) -> Iterator[None]:
     try:
-        yield
-    except UnicodeDecodeError as error:
-        raise SourceError(
-            f"{file.name}: the file is not valid {encoding}, or is truncated",
-            hint="correct `encoding`",
-            code="EncodingMismatch",
-        ) from error
+        with explain_encoding(file, encoding):
+            yield
     except RecursionError:
         raise _refuse_depth(file.name) from None
 

@@ -49,7 +49,8 @@ NOW = datetime(2025, 6, 1, tzinfo=UTC)
 def draft(folder, rows, target=None):
     lines = [";".join(rows[0]), *(";".join(row.values()) for row in rows)]
     (folder / "table.csv").write_text("\n".join(lines) + "\n", encoding="cp1252")
-    profile = profile_table([TableFile.from_path(folder / "table.csv")], TableFormat())
+    stated = TableFormat(encoding="cp1252")
+    profile = profile_table([TableFile.from_path(folder / "table.csv")], stated)
     found = draft_project("ward", Source(path="table.csv"), profile, target, NOW)
     (folder / "sluice.yaml").write_text(found.text)
     return load_project(folder / "sluice.yaml"), found

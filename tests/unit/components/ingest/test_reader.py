@@ -161,10 +161,11 @@ def test_a_row_with_too_many_fields_is_reported_with_its_line(tmp_path):
     assert_message(message, "a.csv:4: ", " 4", " 3", "'1,2,3,4'")
 
 
-def test_another_encoding_is_detected(tmp_path):
-    (tmp_path / "a.csv").write_bytes(b"town\nK\xf6ln\n")
+def test_another_encoding_is_not_guessed(tmp_path):
+    (tmp_path / "a.csv").write_bytes(b"town\n" + "Москва".encode("cp1251"))
 
-    assert read(tmp_path, "a.csv", "town") == {"town": ["Köln"]}
+    with pytest.raises(SourceError, match=r"a\.csv:2: .*encoding"):
+        read(tmp_path, "a.csv", "town")
 
 
 @pytest.mark.parametrize("name", ["a.csv", "a.parquet"])

@@ -87,7 +87,8 @@ WRITERS = {
 def test_every_kind_of_source_gets_its_predictions_in_order(tmp_path, name):
     rows = loans(70).assign(id=[f"{n:04}" for n in range(70)])
     WRITERS[name](rows, tmp_path / name)
-    report = run_batch(tmp_path, name, source={"query": "loans"} if name == "in.db" else {})
+    stated = {"in.db": {"query": "loans"}, "german.csv": {"encoding": "utf-16"}}
+    report = run_batch(tmp_path, name, source=stated.get(name, {}))
     written = pd.read_parquet(tmp_path / "out.parquet")
     assert list(written["id"]) == list(rows["id"])
     assert list(written["prediction"]) == list(MODEL.predict(rows))
@@ -131,12 +132,14 @@ def test_training_source_settings_apply_unless_the_batch_overrides_them(tmp_path
     assert answer(tmp_path, text, source={"decimal": "."})["confidence"][0] == confidence_of(4.321)
 
 
-def test_a_file_without_header_and_target_uses_the_training_names_and_encoding(tmp_path):
+def test_a_file_without_header_and_target_uses_the_training_names_but_not_the_encoding(tmp_path):
     header = ["id", "late", "amount", "age", "region", "member"]
     stated = {"path": "a.csv", "header": header, "skip": 0, "encoding": "cp1251"}
     seal_project(tmp_path, source=stated, target={"column": "late"})
     (tmp_path / "old.csv").write_text("Юля,5,30,north,1\n" * 2, encoding="cp1251")
-    assert run_batch(tmp_path, "old.csv").summary.rows == 2
+    with pytest.raises(SourceError, match="--source encoding="):
+        run_batch(tmp_path, "old.csv")
+    assert run_batch(tmp_path, "old.csv", source={"encoding": "cp1251"}).summary.rows == 2
     assert list(pd.read_parquet(tmp_path / "out.parquet")["id"]) == ["Юля"] * 2
     assert list(answer(tmp_path, f"{HEADER}Юля,5,30,north,1\n")["id"]) == ["Юля"]
 

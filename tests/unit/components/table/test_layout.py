@@ -9,9 +9,9 @@ from sluice_components.table.read import find_columns, read_table
 from support.messages import raises
 
 
-def load(folder, text, *columns, encoding="utf-8", **stated):
+def load(folder, text, *columns, saved_as="utf-8", **stated):
     path = folder / "table.txt"
-    path.write_bytes(text.encode(encoding))
+    path.write_bytes(text.encode(saved_as))
     file, written = TableFile.from_path(path), TableFormat(**stated)
     found = read_table([file], written, columns or find_columns(file, written))
     return found.table.to_pydict(), found.line.tolist()
@@ -41,17 +41,47 @@ def test_title_lines_separator_hints_and_blanks_are_skipped(tmp_path, text, firs
     assert lines[0] == first_line
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "cp1252"])
-def test_the_encoding_is_detected(tmp_path, encoding):
-    table, _ = load(tmp_path, "Größe,café\n61,süß\n75,à\n", encoding=encoding)
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
+def test_utf_8_is_the_default_encoding(tmp_path, encoding):
+    table, _ = load(tmp_path, "Größe,café\n61,süß\n75,à\n", saved_as=encoding)
 
     assert table == {"Größe": ["61", "75"], "café": ["süß", "à"]}
 
 
-def test_non_ascii_characters_may_appear_late_in_a_file(tmp_path):
-    table, _ = load(tmp_path, "town\n" + "Ulm\n" * 100_000 + "Köln\n", encoding="cp1252")
+@pytest.mark.parametrize("encoding", ["cp1251", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize(
+    ("text", "line"),
+    [
+        ("Towns\n\nn;town\n1;Ulm\n2;Москва\n", 5),
+        ("n town\n1 Ulm\n2 Москва\n", 3),
+        ('[{"town": "Ulm"},\n{"town": "Москва"}]', 2),
+        ('{"town": "Ulm"}\n{"town": "Москва"}\n', 2),
+    ],
+)
+def test_another_encoding_is_read_only_if_it_is_specified(tmp_path, text, line, encoding):
+    with pytest.raises(SourceError, match="is not valid utf-8") as caught:
+        load(tmp_path, text, "town", saved_as=encoding)
+    table, lines = load(tmp_path, text, "town", saved_as=encoding, encoding=encoding)
 
-    assert table["town"][-1] == "Köln"
+    assert caught.value.code == "EncodingMismatch"
+    assert f"--source encoding={encoding.replace('1251', '1252')}" in caught.value.hint
+    assert (table, lines[-1]) == ({"town": ["Ulm", "Москва"]}, line)
+
+
+@pytest.mark.parametrize("column", ["n", "town"])
+@pytest.mark.parametrize("separator", [",", " "])
+def test_an_invalid_byte_late_in_a_file_is_reported_with_its_line(tmp_path, column, separator):
+    text = ("n,town\n" + "1,Ulm\n" * 100_000 + "2,Köln\n").replace(",", separator)
+
+    with pytest.raises(SourceError, match=r"txt:100002: .* not valid utf-8"):
+        load(tmp_path, text, column, saved_as="cp1252")
+    assert load(tmp_path, text, saved_as="cp1252", encoding="cp1252")[0]["town"][-1] == "Köln"
+
+
+@pytest.mark.parametrize(("saved_as", "stated"), [("utf-8", "utf-16"), ("utf-16", "cp1252")])
+def test_a_specified_encoding_that_does_not_match_is_reported(tmp_path, saved_as, stated):
+    with pytest.raises(SourceError, match=f"is not valid {stated}"):
+        load(tmp_path, "town\nUlm\nBonn\n", saved_as=saved_as, encoding=stated)
 
 
 def test_a_header_is_detected_correctly_above_labelled_sentences(tmp_path):

@@ -80,6 +80,12 @@ def ask(  # noqa: PLR0913 - each is an option of the command
             show_default=False,
         ),
     ] = None,
+    source: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="KEY=VALUE", help="a format option, such as encoding=utf-16; may be repeated"
+        ),
+    ] = None,
 ) -> None:
     """Request predictions for the rows of a table, one request per row.
 
@@ -108,6 +114,7 @@ def ask(  # noqa: PLR0913 - each is an option of the command
         user=user,
         subject=subject,
         inputs=dict(parse_pairs(inputs, "--input", "FIELD")),
+        source=dict(parse_pairs(source, "--source", "KEY")),
     )
     results = ask_model(question, print_text if output is Output.TEXT else None)
     if output is Output.JSON:

@@ -7,6 +7,7 @@ import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.features import StoreOption
+from sluice_cli.commands.ledger import EncodingOption
 from sluice_cli.options import Output, OutputOption, WorkspaceOption, with_target
 
 
@@ -24,6 +25,7 @@ def erase(  # noqa: PLR0913 - each is an option of the command
             "--file", "-f", help="file with one subject per line, or - for standard input"
         ),
     ] = None,
+    encoding: EncodingOption = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="only count what would be erased")
     ] = False,
@@ -76,7 +78,7 @@ def erase(  # noqa: PLR0913 - each is an option of the command
 
     request = Erasure(
         target=target,
-        subjects=() if reapply else erasure.read_subjects(subjects or (), file),
+        subjects=() if reapply else erasure.read_subjects(subjects or (), file, encoding),
         dry_run=dry_run,
         workspace=workspace,
         store=store,

@@ -1,6 +1,5 @@
 """Reads a file of subjects, which a spreadsheet may have saved."""
 
-import codecs
 import csv
 import re
 from pathlib import Path
@@ -13,14 +12,14 @@ _ROUNDED: Final = re.compile(r"\d[.,]\d+E\+\d\d")
 _SEPARATORS: Final = ",;\t"
 
 
-def parse_subject_file(content: bytes, file: Path) -> list[str]:
+def parse_subject_file(content: bytes, file: Path, encoding: str | None) -> list[str]:
     """Return the subject of each line that is not blank. A CSV file must have one column.
 
     Raises:
         InvalidInputError: The file is not such a list. The message quotes no subject.
     """
     subjects, name = [], "standard input" if str(file) == "-" else file
-    for number, line in enumerate(_decode(content, f"{name}").splitlines(), 1):
+    for number, line in enumerate(_decode(content, f"{name}", encoding or "utf-8").splitlines(), 1):
         cells = _split(line) if file.suffix.lower() in {".csv", ".tsv"} else [line]
         filled = [one.strip() for one in cells if one.strip()]
         if len(filled) > 1 or "\t" in "".join(filled):
@@ -34,15 +33,15 @@ def parse_subject_file(content: bytes, file: Path) -> list[str]:
     return subjects
 
 
-def _decode(content: bytes, name: str) -> str:
+def _decode(content: bytes, name: str, encoding: str) -> str:
     if content.startswith(_WORKBOOKS):
         raise _reject(f"{name} is a workbook; save the column of subjects as CSV UTF-8")
-    is_wide = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        return content.decode("utf-16" if is_wide else "utf-8-sig")
-    except UnicodeDecodeError:
+        return content.decode(encoding).removeprefix("\ufeff")
+    except (UnicodeError, LookupError):
         raise _reject(
-            f"{name} is not UTF-8 text; save it as UTF-8, with one subject per line"
+            f"{name} is not {encoding} text; save it as UTF-8, or specify its encoding, for example"
+            " with --encoding utf-16 or --encoding cp1252"
         ) from None
 
 

@@ -1,7 +1,7 @@
 """Reads labels, events and reviews as rows of text, with the table reader that training uses.
 
 A misread row would become wrong evidence for a gate. Anything that training would guess, such as a
-code page or a column of row names, is therefore an error here.
+column of row names, is therefore an error here.
 """
 
 import io
@@ -24,9 +24,16 @@ from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.table.arrow_types import has_text, to_text
 from sluice_components.table.delimited import iter_rows
-from sluice_components.table.file import HEAD_BYTES, TableFile, find_type, open_content
+from sluice_components.table.file import (
+    HEAD_BYTES,
+    SPECIFY_ENCODING,
+    TableFile,
+    decode_text,
+    find_type,
+    open_content,
+)
 from sluice_components.table.format import FileType, TableFormat
-from sluice_components.table.layout import find_layout, find_unicode_encoding
+from sluice_components.table.layout import find_layout
 from sluice_components.table.outcomes import Doubt, OutcomeNumbers
 from sluice_components.table.partition import find_partition
 from sluice_components.table.quoted_lines import require_separate_fields
@@ -105,7 +112,7 @@ def iter_table(path: str | Path, columns: Columns, encoding: str | None) -> Iter
     Args:
         path: A file, a pipe, a folder, a glob pattern or a URL.
         columns: The columns to read.
-        encoding: The encoding of a text file. Defaults to UTF-8, unless it is UTF-16 or UTF-32.
+        encoding: The encoding of a text file. Defaults to UTF-8.
 
     Raises:
         LedgerError: This is not a table with these columns, or a row is invalid.
@@ -128,6 +135,11 @@ def _translate(error: SourceError, path: str | Path) -> LedgerError:
             return _refuse_size(path)
         case "InvalidDelimitedText":
             return LedgerError(str(error), code="InvalidCsv")
+        case "EncodingMismatch":
+            name = error.params["encoding"]
+            option = Phrase(cli=f"--encoding {name}", python=f'`encoding="{name}"`')
+            hint = Text(SPECIFY_ENCODING, option)
+            return LedgerError(error.problem, hint=hint, code="InvalidEncoding")
         case "NotATable":
             return LedgerError(str(error), code="UnsupportedFileFormat")
         case _:
@@ -188,16 +200,17 @@ def _read_file(file: TableFile, columns: Columns, encoding: str | None) -> list[
 
 
 def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Iterator[TableRow]:
-    text, is_damaged = _decode(file, encoding)
+    with open_content(file) as stream:
+        text = _JOINTS.sub("", decode_text(file, stream.read(), encoding or "utf-8"))
     content = text.encode() or b"\n"
     # A NUL matters only in a cell that is used, and is then reported with its line.
     sample = _hold_content(file.name, content[:HEAD_BYTES].replace(b"\0", b" "))
-    layout = find_layout(sample, TableFormat(encoding="utf-8"), columns.required)
+    layout = find_layout(sample, TableFormat(), columns.required)
     require_separate_fields(sample, layout, columns.required)
     skip = max(layout.skip, int(text.lstrip('"')[:4].lower() == "sep="))
     rows = iter_rows(_hold_content(file.name, content), replace(layout, first_line=skip))
     header = next((cells for _, cells in rows if any(map(str.strip, cells))), [])
-    parser = _RowParser(file, columns, header, layout.separator, is_damaged=is_damaged)
+    parser = _RowParser(file, columns, header, layout.separator)
     repeated = []
     for number, cells in _skip_totals(file, rows):
         if cells == header:
@@ -229,23 +242,6 @@ def _skip_totals(file: TableFile, rows: Iterator[_Numbered]) -> Iterator[_Number
         caption, value, *_ = filter(str.strip, cells)
         warn(f"{file.name}:{number}: {caption!r} with {value!r} {SKIPPED_TOTAL}")
     yield from last
-
-
-def _decode(file: TableFile, encoding: str | None) -> tuple[str, bool]:
-    """Return the text, and whether it has invalid UTF-8, which is allowed in unused columns."""
-    with open_content(file) as stream:
-        content = stream.read()
-    name = find_unicode_encoding(content) or encoding or "utf-8"
-    try:
-        return _JOINTS.sub("", content.decode(name)), False
-    except UnicodeError as error:
-        if name.startswith("utf-8"):
-            return _JOINTS.sub("", content.decode(name, "replace")), True
-        raise LedgerError(
-            f"{file.name}: cannot be read as {name} ({error})",
-            hint="save it as UTF-8",
-            code="InvalidEncoding",
-        ) from None
 
 
 def _read_records(
@@ -320,16 +316,10 @@ class _RowParser:
     """Selects and checks the cells of one file's rows."""
 
     def __init__(
-        self,
-        file: TableFile,
-        columns: Columns,
-        header: Sequence[str],
-        separator: str,
-        *,
-        is_damaged: bool = False,
+        self, file: TableFile, columns: Columns, header: Sequence[str], separator: str
     ) -> None:
         _require_columns(file, columns, header, separator)
-        self._name, self._width, self._is_damaged = file.name, len(header), is_damaged
+        self._name, self._width = file.name, len(header)
         self._id = columns.required[0]
         self._filled = [name for name in columns.required if name not in columns.optional]
         self._header_words = {"id", *map(fold_name, columns.required)}
@@ -369,17 +359,7 @@ class _RowParser:
                 hint="rename or remove one",
                 code="DuplicateColumn",
             )
-        text = found.pop() if found else self._defaults[name]
-        if self._is_damaged and "\N{REPLACEMENT CHARACTER}" in text:
-            raise LedgerError(
-                f"{location}: {name} cannot be read as UTF-8",
-                hint=Text(
-                    "save the file as UTF-8, or specify its encoding, for example {}",
-                    Phrase(cli="--encoding cp1252", python='`encoding="cp1252"`'),
-                ),
-                code="InvalidEncoding",
-            )
-        return text
+        return found.pop() if found else self._defaults[name]
 
 
 def to_plain_outcomes(

@@ -86,6 +86,8 @@ class Question:
     """The person that the rows are about, or empty for the user."""
     inputs: Mapping[str, str] = field(default_factory=dict)
     """Values, as typed, that replace those of the example or of every row."""
+    source: Mapping[str, str] = field(default_factory=dict)
+    """Format options of the table, which override the project's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -291,12 +293,12 @@ def _read_rows(
 def _locate_table(question: Question, table: str, project: Project | None) -> tuple[Path, Source]:
     """Return the project's folder, and the table with the project's format options."""
     folder = (question.project or PROJECT_FILE).parent
-    source = parse_source({"path": table}, folder)
+    source = parse_source({**question.source, "path": table}, folder)
     if project is None:
         return folder, source
     # The file type is detected from the file.
-    written = {key: getattr(project.source, key) for key in TableFormat.model_fields}
-    return folder, source.model_copy(update=written | {"format": None})
+    keys = TableFormat.model_fields.keys() - {"format", *question.source}
+    return folder, source.model_copy(update={key: getattr(project.source, key) for key in keys})
 
 
 def _build_rows(
