@@ -134,10 +134,9 @@ def test_gc_deletes_ledger_records_only_after_a_retention_period_is_set(tmp_path
 
 
 @pytest.mark.parametrize("vacuum", ["INCREMENTAL", "NONE"])
-def test_gc_shrinks_the_ledger_but_rewrites_an_older_file_only_while_stopped(tmp_path, vacuum):
+def test_gc_shrinks_the_ledger_while_sluice_is_running(tmp_path, vacuum):
     home = Home(root=tmp_path / "home")
-    with SqliteLedger(file := home.root / "ledger.db") as ledger:
-        assert ledger.can_shrink()
+    SqliteLedger(file := home.root / "ledger.db").close()
     with closing(sqlite3.connect(file)) as connection:
         connection.executescript(f"""
             PRAGMA auto_vacuum = {vacuum}; VACUUM;
@@ -149,9 +148,7 @@ def test_gc_shrinks_the_ledger_but_rewrites_an_older_file_only_while_stopped(tmp
         running = client.collect_garbage()
     stopped = client.collect_garbage()
 
-    is_older = vacuum == "NONE"
-    assert (running.size > 2e6, stopped.size > 2e6) == (not is_older, is_older)
-    assert (len(running.skipped), stopped.skipped) == (is_older, ())
+    assert (running.size > 2e6, stopped.size, running.skipped) == (True, 0, ())
 
 
 @pytest.mark.parametrize(

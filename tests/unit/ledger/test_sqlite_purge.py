@@ -1,4 +1,4 @@
-"""A purge overwrites deleted bytes in place, so that other writers can continue."""
+"""A purge leaves no deleted bytes, and other writers lose nothing while they wait."""
 
 import random
 import re
@@ -8,22 +8,17 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import partial
 
 import pytest
 from sluice_base import sqlite_scrub
 from sluice_ledger.errors import StoreError
+from sluice_ledger.shipper import Shipper
+from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.eventually import eventually
 from support.ledger.rows import answered
 
-SHORT_STEPS = """
-import itertools, pathlib, signal, sys, time
-from sluice_base import sqlite_scrub as scrub
-signal.alarm(30)
-time.monotonic = itertools.count().__next__
-scrub.STEP_SECONDS, scrub.PAUSE_SECONDS = 40, 0.002
-scrub.scrub(pathlib.Path(sys.argv[1]), 100_000)
-"""
 CHECKPOINTS = """
 import os, pathlib, sqlite3, struct, sys
 from sluice_base import sqlite_scrub
@@ -42,7 +37,7 @@ def trace(*arguments, **options):
     return connections[-1]
 
 sqlite3.connect = trace
-sqlite_scrub.scrub(pathlib.Path(sys.argv[1]), 10)
+sqlite_scrub.purge(pathlib.Path(sys.argv[1]), 10)
 """
 
 
@@ -94,21 +89,47 @@ def test_deleted_bytes_are_overwritten_and_all_rows_stay(tmp_path, size, vacuum)
         assert list(connection.iterdump()) == rows
 
 
-def test_a_writer_between_the_steps_loses_no_row_and_restores_no_trace(tmp_path):
-    with connect(file := tmp_path / "file.db") as connection:
+def test_a_concurrent_writer_loses_no_row_and_restores_no_trace(tmp_path):
+    with connect(file := tmp_path / "file.db") as connection, ThreadPoolExecutor() as pool:
         write_leftovers(connection, "PRAGMA page_size = 1024")
         draw, added = random.Random(1), 0
         (rows,) = connection.execute("SELECT COUNT(*) FROM note").fetchone()
-        process = subprocess.Popen([sys.executable, "-c", SHORT_STEPS, file])
-        while process.poll() is None and added < 1000:
+        purging = pool.submit(sqlite_scrub.purge, file, 30)
+        while not purging.done() and added < 1000:
             insert(connection, draw, "stored", 1)
             added += 1
             time.sleep(0.002)
-        process.wait(20)
+        purging.result()
 
-        assert (process.returncode, count_traces(file)) == (0, 0)
+        assert count_traces(file) == 0
         assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
         assert connection.execute("SELECT COUNT(*) FROM note").fetchone() == (rows + added,)
+
+
+def test_predictions_that_time_out_during_the_rewrite_arrive_afterwards(tmp_path, monkeypatch):
+    file, spool = tmp_path / "ledger.db", Spool(tmp_path / "spool")
+    shipper, sent = Shipper(spool, partial(SqliteLedger, file)), []
+
+    class Purging(sqlite3.Connection):
+        def executescript(self, script):
+            self.set_progress_handler(self.ship if "VACUUM" in script else None, 10)
+            return super().executescript(script)
+
+        def ship(self):
+            if self.in_transaction and not shipper.state.failures:
+                sent.append(answered(f"r{len(sent)}"))
+                spool.write(sent[-1:])
+                shipper.drain(0)
+
+    with SqliteLedger(file) as ledger:
+        with monkeypatch.context() as patch:
+            patch.setattr("sluice_ledger.sqlite.store.BUSY_SECONDS", 0.05)
+            patch.setattr(sqlite3, "connect", partial(sqlite3.connect, factory=Purging))
+            ledger.purge()
+        assert "another process is writing" in shipper.state.last_error
+
+        assert shipper.drain(30)
+        assert ledger.arm_outcomes("churn", "churn-a", 0).cursor == len(sent)
 
 
 def test_no_checkpoint_starts_while_a_writer_could_restart_the_log(tmp_path):
@@ -142,7 +163,7 @@ def test_a_malformed_page_is_reported_and_left_unchanged(tmp_path):
         ledger.append_predictions([answered("needle")])
     content = bytearray(file.read_bytes())
     page = content.index(b"needle") // 4096 * 4096
-    content[page + 5 : page + 7] = (4095).to_bytes(2)  # the start of the cells
+    content[page] = 255  # the type of the page
     file.write_bytes(content)
 
     with SqliteLedger(file) as ledger, pytest.raises(StoreError, match="malformed") as caught:

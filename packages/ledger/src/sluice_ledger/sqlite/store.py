@@ -225,9 +225,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
                 expiry.delete_details(connection, table, limits, keys)
 
     def purge(self) -> None:
-        """Overwrite all deleted bytes, shrink the file if it can, and empty its write-ahead log.
-
-        Other writers continue meanwhile.
+        """Rewrite the file without its deleted bytes, and empty its log. Other writers wait.
 
         Raises:
             StoreError: Deleted bytes may remain. A retry may help.
@@ -238,7 +236,7 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
             if _get_code(error) != sqlite3.SQLITE_BUSY:
                 raise self._store_error("overwrite deleted data", error) from error
             raise StoreError(
-                f"{self._path}: cannot empty the write-ahead log while another process has an open"
+                f"{self._path}: cannot overwrite deleted data while another process has an open"
                 " transaction",
                 hint="try again once that has finished",
                 code="DatabaseFailed",
@@ -248,19 +246,6 @@ class SqliteLedger(SqliteMonitoring, ArchivingLedger):
         """Return the size of the file's free pages, which new records reuse."""
         with self._transaction("read", "DEFERRED") as connection:
             return int(connection.execute(_FREE_BYTES).fetchone()[0])
-
-    def can_shrink(self) -> bool:
-        """Return whether `purge` releases the free pages."""
-        with self._transaction("read", "DEFERRED") as connection:
-            return bool(connection.execute("PRAGMA auto_vacuum").fetchone()[0])
-
-    def rewrite(self) -> None:
-        """Rewrite a file from an earlier version, so that `purge` can shrink it. Writers wait."""
-        with self._lock:
-            try:
-                self._connection.executescript(f"{_SHRINKABLE}; VACUUM")
-            except sqlite3.Error as error:
-                raise self._store_error("rewrite the file", error) from error
 
     @override
     def close(self) -> None:

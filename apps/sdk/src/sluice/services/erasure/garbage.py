@@ -35,10 +35,6 @@ _OPEN_LOGS: Final = ("controller.log", "envoy.log")
 _STARTING_SECONDS: Final = 3600
 """A starting or draining server may be in no status, so a log this recent counts as open."""
 _MIN_FREE_BYTES: Final = 1 << 20
-_IN_USE: Final = (
-    "the ledger's free space, which new records reuse; a file from an earlier version must be"
-    " rewritten once to shrink, so run this again while Sluice is stopped"
-)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,11 +179,6 @@ class _Collector:
         with closing(SqliteLedger(self.home.root / "ledger.db")) as ledger:
             if not (has_deleted or ledger.count_free_bytes() > _MIN_FREE_BYTES):
                 return False
-            if not ledger.can_shrink():
-                if lock_owner_pid(self.home) is None and not is_gateway_running(self.home.root):
-                    ledger.rewrite()
-                else:
-                    self.skipped.append(_IN_USE)
             ledger.purge()
         return True
 
