@@ -4,9 +4,11 @@ import gc
 import os
 import sys
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
+from functools import partial
 
 from sluice_base.signals import call_on_stop_signal
+from sluice_core.controller.health import StatusServer
 from sluice_core.controller.log import configure_logging
 from sluice_core.text import format_message
 from sluice_kube.errors import SluiceError
@@ -18,7 +20,7 @@ from sluice_streams.ledger.publisher import LogPublisher
 from sluice_streams.scoring.recorder import record_results
 from sluice_streams.scoring.scorer import Scorer
 from sluice_streams.settings import load_settings
-from sluice_streams.status_server import serve_status
+from sluice_streams.status_server import build_response
 from sluice_streams.worker import SCORER, Context, Worker
 
 YOUNG_OBJECTS = 50_000
@@ -47,7 +49,8 @@ def main() -> int:
             settings = load_settings(os.environ)
             configure_logging(settings.log_format, "INFO")
             host = Host(settings, DeploymentWatch(open_source(settings)), list_workers)
-            servers.enter_context(serve_status(host, (settings.stream_host, settings.stream_port)))
+            address = settings.stream_host, settings.stream_port
+            servers.enter_context(closing(StatusServer(address, partial(build_response, host))))
         except (SluiceError, OSError) as error:
             sys.stderr.write(f"{format_message(str(error))}\n")
             return 2

@@ -16,6 +16,7 @@ from tempfile import mkdtemp
 from typing import Any, Final, TypeVar, cast
 
 from sluice_features.scratch import ScratchFolder
+from sluice_package.atomic_write import replace_atomically
 
 from sluice_components.environment import digest_json
 from sluice_components.table.file import LEAST_LIMIT, TableFile
@@ -85,9 +86,8 @@ def open_snapshot(
     """
     path = _find_path(asked)
     if not path.exists():
-        part = path.with_suffix(f".{os.getpid()}")
-        write(part)
-        part.replace(path)  # so that an interrupted write never looks complete
+        with replace_atomically(path) as fresh:
+            write(fresh)
     return TableFile(
         name=name,
         open=partial(path.open, "rb"),

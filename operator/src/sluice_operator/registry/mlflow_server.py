@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import httpx
 from sluice_base.masking import hide_passwords
-from sluice_base.network import find_proxy, format_proxy, load_authorities
+from sluice_base.network import build_client_options, format_proxy
 
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,
@@ -49,16 +49,12 @@ class MlflowRegistry:
         """Create a client. `tracking_url` is the server with the runs, if that is another one."""
         self._url = url.rstrip("/")
         self._token_file = token_file
-        proxy = find_proxy(self._url, os.environ) if transport is None else None
-        self._shown = f"MLflow at {hide_passwords(self._url)}{format_proxy(proxy)}"
-        self._client = httpx.Client(
-            timeout=TIMEOUT_SECONDS,
-            proxy=proxy,
-            verify=load_authorities(os.environ),
-            trust_env=False,
-            transport=transport,
-            follow_redirects=False,
+        options: dict[str, Any] = (
+            {"transport": transport} if transport else build_client_options(self._url)
         )
+        proxy = format_proxy(options.get("proxy"))
+        self._shown = f"MLflow at {hide_passwords(self._url)}{proxy}"
+        self._client = httpx.Client(timeout=TIMEOUT_SECONDS, follow_redirects=False, **options)
         self._tracking: MlflowRegistry = (
             MlflowRegistry(tracking_url, transport, "", token_file) if tracking_url else self
         )

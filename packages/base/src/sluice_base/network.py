@@ -6,12 +6,13 @@ from inside a Pod, always bypass the proxy, because many Pods have one for exter
 Source: https://everything.curl.dev/usingcurl/proxies/env.html
 """
 
+import os
 import re
 import ssl
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 CA_FILE: Final = "SSL_CERT_FILE"
@@ -20,6 +21,12 @@ _VARIABLES: Final = {
     "https": ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"),
 }
 _IN_POD: Final = "KUBERNETES_SERVICE_HOST"
+
+
+def build_client_options(url: str) -> dict[str, Any]:
+    """Return the arguments that make an httpx client follow these rules for a URL."""
+    proxy, trust = find_proxy(url, os.environ), load_authorities(os.environ)
+    return {"proxy": proxy, "verify": trust, "trust_env": False}
 
 
 def find_proxy(url: str, environment: Mapping[str, str]) -> str | None:

@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httpx
-from sluice_base.network import find_proxy, load_authorities
+from sluice_base.network import build_client_options
 from sluice_package.digest import MANIFEST
 
 SCHEME = "mlflow-artifacts:"
@@ -36,10 +36,8 @@ def copy_artifacts(uri: str, folder: Path) -> None:
             auth=(user, password) if user and password else None,
             headers=headers,
             timeout=_TIMEOUT,
-            proxy=find_proxy(url, os.environ),
-            verify=load_authorities(os.environ),
-            trust_env=False,
             event_hooks={"response": [_check_status]},
+            **build_client_options(url),
         ) as client:
             api, path = url + _API, source.path.strip("/")
             if all(one["path"] != MANIFEST for one in _list_entries(client, api, path)):

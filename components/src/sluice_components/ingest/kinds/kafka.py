@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import pyarrow as pa
 from sluice_features.errors import NO_ROOM
+from sluice_package.atomic_write import replace_atomically
 from sluice_topics.address import Topic
 from sluice_topics.changes import ChangeFormat, detect_format
 from sluice_topics.cluster import Cluster, TopicState
@@ -213,9 +214,8 @@ class _Copy:
         path = self.folder / _ROWS
         # A Spark worker on another machine lacks the folder, and then receives a copy.
         if self.folder.exists() and not path.exists():
-            part = path.with_suffix(f".{os.getpid()}")
-            self._write(part)
-            part.replace(path)
+            with replace_atomically(path) as fresh:
+                self._write(fresh)
         return (self.folder / name).open("rb")
 
     def _write(self, path: Path) -> None:

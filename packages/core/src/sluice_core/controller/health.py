@@ -4,7 +4,7 @@ import json
 import threading
 from collections.abc import Callable, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from typing import Any, cast
+from typing import Any
 
 from prometheus_client import (
     CollectorRegistry,
@@ -17,41 +17,37 @@ Probe = Callable[[], str]
 """A health check that returns an error message, or an empty string if healthy."""
 
 
-class _Handler(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        probe = cast("_Server", self.server).probes.get(self.path.split("?")[0])
-        if probe is None:
-            self._answer(404, {"error": "not found; use /healthz or /readyz"})
-            return
-        wrong = probe()
-        self._answer(503 if wrong else 200, {"error": wrong} if wrong else {"ok": True})
+Response = tuple[int, str, bytes]
+"""A status code, a content type and a body."""
 
-    def _answer(self, code: int, body: Any) -> None:
-        text = json.dumps(body).encode()
-        self.send_response(code)
-        self.send_header("Content-Type", "application/json")
-        self.send_header("Content-Length", str(len(text)))
-        self.end_headers()
-        self.wfile.write(text)
 
-    @override
-    def log_message(self, format: str, *args: Any) -> None:
-        """Suppress the access log, because probes arrive every few seconds."""
+def build_json_response(status: int, body: object) -> Response:
+    """Return a response with a JSON body."""
+    return status, "application/json", json.dumps(body).encode()
 
 
 class _Server(DualStackServer, ThreadingHTTPServer):
-    daemon_threads = True
-
-    def __init__(self, address: tuple[str, int], probes: Mapping[str, Probe]) -> None:
-        super().__init__(address, _Handler)
-        self.probes = probes
+    pass
 
 
-class HealthServer:
-    """Serves health probes from background threads until closed."""
+class StatusServer:
+    """Responds to GET requests by their path, from background threads, until closed."""
 
-    def __init__(self, address: tuple[str, int], probes: Mapping[str, Probe]) -> None:
-        self._server = _Server(address, probes)
+    def __init__(self, address: tuple[str, int], respond: Callable[[str], Response]) -> None:
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                status, content_type, body = respond(self.path.partition("?")[0])
+                self.send_response(status)
+                self.send_header("Content-Type", content_type)
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+            @override
+            def log_message(self, format: str, *args: Any) -> None:
+                """Suppress the access log, because probes arrive every few seconds."""
+
+        self._server = _Server(address, Handler)
         self._thread = threading.Thread(
             target=self._server.serve_forever, name="health", kwargs={"poll_interval": 0.1}
         )
@@ -67,6 +63,20 @@ class HealthServer:
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()
+
+
+class HealthServer(StatusServer):
+    """Serves health probes."""
+
+    def __init__(self, address: tuple[str, int], probes: Mapping[str, Probe]) -> None:
+        def respond(path: str) -> Response:
+            if path not in probes:
+                return build_json_response(404, {"error": "not found; use /healthz or /readyz"})
+            if error := probes[path]():
+                return build_json_response(503, {"error": error})
+            return build_json_response(200, {"ok": True})
+
+        super().__init__(address, respond)
 
 
 class MetricsServer:

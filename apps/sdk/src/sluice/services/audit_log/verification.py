@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey
@@ -13,6 +12,7 @@ from sluice_ledger.audit.records import LogPage
 from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
 from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError
+from sluice_package.atomic_write import replace_atomically
 
 from sluice.services.audit_log.access import open_audit_log
 from sluice.services.installation.choice import choose_installation
@@ -122,20 +122,13 @@ def download_log(
         raise LedgerError(f"{file} already exists", hint="choose another name", code="FileExists")
     with open_audit_log(target, url) as ledger:
         try:
-            return _write_atomically(export_pages(ledger), file, select)
+            # An interrupted download must not look like a truncated log.
+            with replace_atomically(file) as fresh, fresh.open("wb") as stream:
+                return write_log(export_pages(ledger), stream, select)
         except OSError as error:
             raise LedgerError(
                 f"{file}: cannot write the audit log: {error.strerror}", code="InvalidAuditLogFile"
             ) from error
-
-
-def _write_atomically(pages: Iterable[LogPage], file: Path, select: Selection | None) -> int:
-    """Write the file, so that an interrupted download does not look like a truncated log."""
-    with TemporaryDirectory(dir=file.parent, prefix=".sluice-") as folder:
-        with (partial := Path(folder, file.name)).open("wb") as stream:
-            count = write_log(pages, stream, select)
-        partial.rename(file)
-    return count
 
 
 def _read_files(files: Iterable[Path]) -> dict[str, list[Checkpoint]]:

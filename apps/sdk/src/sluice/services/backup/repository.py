@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol
 
+from sluice_package.atomic_write import replace_atomically
+
 from sluice.services.backup.errors import BackupError, MissingError
 from sluice.services.backup.s3 import Bucket
 from sluice.services.backup.streams import Readable, Writable
@@ -71,12 +73,8 @@ class FolderRepository:
         """See `Repository`."""
         folder = self.root / backup
         folder.mkdir(mode=0o750, parents=True, exist_ok=True)
-        partial = folder / f"{file}.partial"
-        with partial.open("wb") as target:
+        with replace_atomically(folder / file) as fresh, fresh.open("wb") as target:
             yield target
-            target.flush()
-            os.fsync(target.fileno())
-        partial.replace(folder / file)
         _sync(folder)
         _sync(self.root)
 

@@ -16,6 +16,7 @@ from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import DAMAGED, Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import Home
+from sluice_package.atomic_write import write_atomically
 
 from sluice.services.erasure.paddings import Paddings
 from sluice.services.erasure.receipt import Erasure, Removal
@@ -119,9 +120,7 @@ def _erase_lines(file: Path, erasure: Erasure) -> int:
     lines = file.read_bytes().splitlines(keepends=True)
     kept = [one for one in lines if not _names_subject(one, erasure.erasures)]
     if len(kept) < len(lines) and not erasure.dry_run:
-        partial_file = file.with_suffix(".partial")
-        partial_file.write_bytes(b"".join(kept))
-        partial_file.replace(file)
+        write_atomically(file, b"".join(kept))
     return len(lines) - len(kept)
 
 

@@ -10,7 +10,10 @@ from typing import Any, Final, NamedTuple
 
 import httpx
 from sluice_base.allowlist import format_host, is_url_listed
-from sluice_base.network import accept_legacy_certificates, find_proxy, load_authorities
+from sluice_base.network import (
+    accept_legacy_certificates,
+    build_client_options,
+)
 from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 from sluice_base.text import Option, Text
 from sluice_core.errors import SpecError
@@ -164,18 +167,15 @@ def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
 async def _post(
     url: str, request: Any, headers: dict[str, str], authority: str | None, *, accepts_any: bool
 ) -> tuple[httpx.Response, bytearray]:
-    trust = authority and accept_legacy_certificates(ssl.create_default_context(cadata=authority))
+    options = build_client_options(url)
+    if authority:
+        options["verify"] = accept_legacy_certificates(ssl.create_default_context(cadata=authority))
     kind, encoded = encode_request(request)
     plain, body = {"content-type": kind, "accept-encoding": "identity"}, bytearray()
     method, sent = ("GET", None) if accepts_any and request is None else ("POST", encoded)
     async with (
         asyncio.timeout(TIMEOUT_SECONDS),
-        httpx.AsyncClient(
-            proxy=find_proxy(url, os.environ),
-            verify=trust or load_authorities(os.environ),
-            trust_env=False,
-            timeout=2 * TIMEOUT_SECONDS,
-        ) as http,
+        httpx.AsyncClient(timeout=2 * TIMEOUT_SECONDS, **options) as http,
         http.stream(method, url, content=sent, headers=plain | headers) as response,
     ):
         async for chunk in response.aiter_bytes():

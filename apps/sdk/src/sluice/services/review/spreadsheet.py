@@ -2,11 +2,11 @@
 
 from collections.abc import Sequence
 from pathlib import Path
-from tempfile import TemporaryDirectory
 
 import pandas as pd
 from sluice_components.quarantine import write_spreadsheet
 from sluice_ledger.monitoring import ReviewRow
+from sluice_package.atomic_write import replace_atomically
 
 from sluice.services.labels import table_file
 from sluice.services.review.packed_row import FIELD, MAX_CELL, pack_row, unpack_row
@@ -29,10 +29,8 @@ def write_rows(rows: Sequence[ReviewRow], file: Path) -> None:
         for row in rows
     ]
     file.parent.mkdir(parents=True, exist_ok=True)
-    with TemporaryDirectory(prefix=f".{file.name}.", dir=file.parent) as folder:
-        draft = Path(folder, file.name)
+    with replace_atomically(file) as draft:
         write_spreadsheet(pd.DataFrame(lines).assign(**{FIELD: list(map(pack_row, rows))}), draft)
-        draft.replace(file)
 
 
 def read_rows(file: Path, by: str, encoding: str | None) -> list[GivenLabel]:

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import httpx
-from sluice_base.network import find_proxy, load_authorities
+from sluice_base.network import build_client_options
 from sluice_base.text import Text
 from sluice_client import Prediction, Predictor
 from sluice_client.v2 import PROBABILITIES
@@ -32,12 +32,7 @@ def open_predictor(
         if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
             on_rate_limit()
 
-    with httpx.Client(
-        proxy=find_proxy(url, os.environ),
-        verify=load_authorities(os.environ),
-        trust_env=False,
-        event_hooks={"response": [observe]},
-    ) as http:
+    with httpx.Client(event_hooks={"response": [observe]}, **build_client_options(url)) as http:
         yield Predictor(url, name, retries=RETRIES, allow_extra=True, http_client=http, **options)
 
 
