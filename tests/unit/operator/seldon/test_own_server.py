@@ -4,10 +4,12 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.api.v1alpha1 import Backend, Isolation
+from sluice_core.governance import compute_policy_digest
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
 from sluice_operator.backend.seldon.prune import SERVER_FINALIZER
 from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
+from support.local.simulated import wanted
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision
 
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
@@ -96,3 +98,60 @@ def test_a_server_whose_status_still_counts_a_model_is_released(stable):
     metadata = world.body(SELDON_SERVER, TWO.name)["metadata"]
     assert metadata["deletionTimestamp"]
     assert metadata["finalizers"] == ["example.com/audit"]
+
+
+def start_candidate(backend=None, candidate=TWO, name=DEPLOYMENT, **servers):
+    world = SeldonWorld(backend=backend or Backend())
+    world.place = replace(world.place, replicas=None, deployment=name)
+    for one, spec in servers.items():
+        world.cluster.create(SELDON_SERVER, server(one, {"serverConfig": "mlserver", **spec}))
+    world.watch()
+    world.run(ADOPTED)
+    world.run(DesiredTraffic(stable=ONE, candidate=candidate, mirror=100, epoch=2), turns=12)
+    return world
+
+
+@pytest.mark.parametrize(("shared", "pods"), [(1, 1), (5, 2)])
+def test_by_default_a_candidate_gets_a_server_that_no_other_model_requires(shared, pods):
+    world = start_candidate(sluice={"replicas": shared})
+    own, model = (world.body(kind, TWO.name)["spec"] for kind in (SELDON_SERVER, SELDON_MODEL))
+    assert (own["capabilities"], own["replicas"]) == ([TWO.name], pods)
+    assert (model["server"], model["requirements"]) == (TWO.name, [TWO.name])
+    for other in (ONE.name, DEPLOYMENT):
+        assert world.body(SELDON_MODEL, other)["spec"]["server"] == "sluice"
+    assert world.observe().routes.mirror == {TWO.name: 100}
+    assert world.writes_of(DesiredTraffic(stable=ONE, candidate=TWO, mirror=100, epoch=2)) == 0
+
+
+def test_the_default_copies_the_server_that_meets_the_requirements():
+    gpu = {"capabilities": ["gpu"], "podSpec": {"nodeSelector": {"gpu": "yes"}}}
+    world = start_candidate(None, revision("b", "gpu"), sluice={"capabilities": ["a"]}, gpu=gpu)
+    assert world.body(SELDON_SERVER, TWO.name)["spec"]["podSpec"] == gpu["podSpec"]
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        {"backend": Backend(isolation=Isolation.SHARED)},
+        {"backend": Backend(server="sluice")},
+        {"candidate": revision("b", "gpu")},
+        {"name": "7-day-churn"},
+        {"name": "a" * 44},
+    ],
+    ids=["opted out", "named server", "nothing to copy", "no Service name", "long name"],
+)
+def test_the_default_shares_a_server_where_it_cannot_create_one(case):
+    assert start_candidate(**case, sluice={"capabilities": ["a"]}).names(SELDON_SERVER) == [
+        "sluice"
+    ]
+
+
+def test_the_new_default_reloads_nothing_during_a_rollout_and_needs_no_new_approval():
+    shared = Backend(isolation=Isolation.SHARED)
+    world = start_candidate(shared, sluice={})
+    world.place = replace(world.place, backend=Backend())
+    assert world.writes_of(DesiredTraffic(stable=ONE, candidate=TWO, mirror=100, epoch=2)) == 0
+    spec = wanted("1").spec
+    assert compute_policy_digest(spec) == compute_policy_digest(
+        spec.model_copy(update={"backend": shared})
+    )

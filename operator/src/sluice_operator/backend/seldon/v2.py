@@ -11,10 +11,12 @@ from dataclasses import dataclass, replace
 from types import MappingProxyType
 
 from sluice_core.api.v1alpha1 import Isolation
+from sluice_core.api.validation.deployment import can_name_server
 from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     AUTOSCALER,
+    DEPLOYMENT_LABEL,
     SELDON_EXPERIMENT,
     SELDON_MODEL,
     SELDON_SERVER,
@@ -37,6 +39,7 @@ from sluice_operator.backend.observed import Objects, ObservedObjects
 from sluice_operator.backend.revision_settings import choose_secret, find_digest, retry_annotation
 from sluice_operator.backend.seldon.retry import get_parameter, order_parameters
 from sluice_operator.backend.seldon.server_capacity import (
+    count_pods,
     find_capacity,
     find_fitting_servers,
     is_exclusive,
@@ -203,11 +206,8 @@ def _model_spec(
 
 def _choose_digest(context: RenderContext, revision: Revision, name: str) -> str:
     """Return the digest that a Model requires. A running Model gets it by a reload."""
-    digest, present = (
-        find_digest(context.target, context.routing, revision),
-        context.present.get(name),
-    )
-    if present is None or annotation(present, REVISION_ANNOTATION) != revision.name:
+    digest = find_digest(context.target, context.routing, revision)
+    if (present := _find_model(context, revision, name)) is None:
         return digest
     held = get_parameter(present["spec"], "digest")
     if revision.digest or (digest and digest != held and _can_reload(context, present)):
@@ -290,8 +290,44 @@ def _server_name(context: RenderContext, revision: Revision) -> str:
     if present is not None:
         alone = annotation(present, SERVER_ANNOTATION) == revision.name
     else:
-        alone = backend.isolation is Isolation.SERVER and revision == context.routing.candidate
-    return revision.name if alone else backend.server or ""
+        is_wanted = backend.isolation is Isolation.SERVER or _find_original(context, revision.name)
+        alone = bool(is_wanted) and revision == context.routing.candidate
+    return revision.name if alone else _name_shared_server(context, revision, revision.name)
+
+
+def _name_shared_server(context: RenderContext, revision: Revision, name: str) -> str:
+    """Return a shared Model's Server, or "" to let Seldon choose one.
+
+    Seldon would place a Model without requirements on any Server, including a candidate's.
+    """
+    original, present = _find_original(context, revision.name), _find_model(context, revision, name)
+    if original is None or revision.requirements:
+        return context.target.backend.server or ""
+    if present is None or _can_reload(context, present):
+        return name_of(original)
+    return str(present["spec"].get("server") or "")
+
+
+def _find_model(context: RenderContext, revision: Revision, name: str) -> Object | None:
+    """Return the Model with this name if it has the revision. The entry Model may have another."""
+    found = context.present.get(name)
+    return found if found and annotation(found, REVISION_ANNOTATION) == revision.name else None
+
+
+def _find_original(context: RenderContext, name: str) -> Object | None:
+    """Return the shared Server that `isolation: Auto` copies for a revision, if there is one."""
+    target, backend = context.target, context.target.backend
+    if backend.isolation is not Isolation.AUTO or backend.server:
+        return None
+    if not can_name_server(target.deployment):
+        return None
+    needs = next(one.requirements for one in context.routing.revisions if one.name == name)
+    servers = context.seen.servers
+    shared = (
+        one for one in servers if DEPLOYMENT_LABEL not in (one["metadata"].get("labels") or {})
+    )
+    fitting = find_fitting_servers(tuple(shared), needs, "")
+    return min(fitting, key=lambda one: (name_of(one) != CHART_SERVER, name_of(one)), default=None)
 
 
 def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject | None, ...]:
@@ -300,7 +336,14 @@ def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject 
     if server is not None and (scaling or is_exclusive(server)):
         return _follow_server(context, model, server)
     if scaling is None:
-        return _server(context, model), model
+        is_new = server is None and model.spec["server"] == model.name
+        if not (is_new and (original := _find_original(context, model.name))):
+            return _server(context, model), model
+        replicas = int(model.spec.get("replicas") or 1)
+        # A second Pod lets the Model outlast a node drain, as it would on the shared Server.
+        pods = max(_pods_for(replicas, context.seen.servers), min(count_pods(original), 2))
+        own = _build_server(context, model.name, {"capabilities": [model.name], "replicas": pods})
+        return own, _bind(model, [model.name], replicas)
     stable = context.routing.stable
     assert stable is not None
     moving = context.target.running.get(stable.name)
@@ -369,14 +412,13 @@ def _build_server(context: RenderContext, name: str, spec: Plain) -> DesiredObje
 
     Seldon copies annotations to the Pods, so a new epoch would restart them.
     """
-    present = context.servers.get(name)
+    present, original = context.servers.get(name), _find_original(context, name)
+    like = name_of(original) if original else context.target.backend.server or CHART_SERVER
     return DesiredObject(
         kind=SELDON_SERVER,
         name=name,
         spec=spec,
-        template=Template(
-            name=context.target.backend.server or CHART_SERVER, otherwise=SERVER_DEFAULTS
-        ),
+        template=Template(name=like, otherwise=SERVER_DEFAULTS),
         annotations={REVISION_ANNOTATION: name},
         epoch=epoch_of(present) if present else context.routing.epoch,
     )
@@ -434,7 +476,7 @@ def _build_entry(context: RenderContext, revision: Revision) -> DesiredObject | 
     target, uri = context.target, context.seen.uris.get(revision.name)
     if not uri:
         return None
-    server = target.backend.server or ""
+    server = _name_shared_server(context, revision, target.deployment)
     spec = _model_spec(context, revision, uri, server, target.deployment)
     spec |= _replicas(context, target.deployment, revision, server)
     if context.entry is not None and context.entry_revision == revision.name:

@@ -92,8 +92,12 @@ KIND = "ModelDeployment"
 class Isolation(StrEnum):
     """What a candidate shares with the stable revision."""
 
+    AUTO = "Auto"
+    """The candidate gets a copy of the Server that meets its requirements. It is shared only with
+    `backend.server`, or if the deployment's name starts with a digit or has over 43 characters.
+    """
     SHARED = "Shared"
-    """Both are loaded by the same model servers."""
+    """Both are loaded by the same model servers, so a crash of the candidate also stops stable."""
     SERVER = "Server"
     """The candidate gets its own model servers, so that its failure cannot affect stable."""
 
@@ -147,7 +151,7 @@ class Backend(ApiModel):
     """What serves the model in a cluster. A change between SeldonV2 and Kubernetes moves the
     deployment once no rollout is in progress. Local mode uses its own engine, except for External.
     """
-    isolation: Isolation = Isolation.SHARED
+    isolation: Isolation = Isolation.AUTO
     """SeldonV2: whether a candidate gets its own model servers."""
     server: Name | None = None
     """SeldonV2: the Server that loads every revision. By default Seldon selects one that meets the

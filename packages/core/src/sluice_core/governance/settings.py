@@ -19,6 +19,8 @@ def select_settings(spec: _Json, paths: Iterable[str] = GOVERNED_FIELDS) -> Sett
     for path in paths:
         section, _, name = path.rpartition(".")
         value = (spec.get(section) or {} if section else spec).get(name)
+        if path == "backend" and value and value.get("isolation") == "Auto":
+            value = {**value, "isolation": "Shared"}  # approvals of that earlier default stay valid
         if value not in (None, _DEFAULTS.get(path)):
             found[path] = value
     return found

@@ -161,6 +161,11 @@ NAME = (
 _FITS_SERVICE, _FITS_SERVER = (rule.message for rule in NAME if rule.allows_existing)
 
 
+def can_name_server(deployment: str) -> bool:
+    """Return whether Seldon can name a Server's objects after the deployment's revisions."""
+    return bool(re.match(_SERVICE, deployment)) and len(deployment) <= SERVER_CHARACTERS
+
+
 def check_name(wanted: ModelDeployment) -> Iterator[str]:
     """Yield the reasons why the engine cannot use the deployment's name."""
     name, backend = wanted.metadata.name, wanted.spec.backend
