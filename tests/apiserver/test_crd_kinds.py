@@ -85,7 +85,7 @@ def shown(plane: ControlPlane, namespace: str, *arguments: str) -> dict[str, str
     """Return a table's only row, keyed by heading. Two spaces separate the columns."""
     told = plane.kubectl("get", "--namespace", namespace, *arguments).stdout.splitlines()
     heads = told[0].split()
-    starts = [told[0].index(head) for head in heads] + [None]
+    starts = [f"{told[0]} ".index(f"{head} ") for head in heads] + [None]
     cells = [told[1][a:b].strip() for a, b in pairwise(starts)]
     return dict(zip(heads, cells, strict=True))
 

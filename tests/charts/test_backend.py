@@ -3,7 +3,6 @@
 import pytest
 from sluice.services.doctor.crds import check_crd_version
 from sluice.services.doctor.result import CheckStatus
-from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.charts.helm import (
     WITHOUT_SELDON,
     HelmError,
@@ -31,11 +30,12 @@ def test_one_value_selects_the_objects_and_the_permissions(backend, has_seldon, 
 
 
 def test_without_seldon_new_deployments_get_the_kubernetes_type_and_doctor_accepts_that():
-    objects = rendered(profile("kind", WITHOUT_SELDON))
-    crd = named(objects, "CustomResourceDefinition", "modeldeployments.sluice.dev")
-    (wanted,), (seen,) = (
-        one["spec"]["versions"] for one in (build_definition(MODEL_DEPLOYMENT), crd)
-    )
+    def render_crd(*values):
+        objects = rendered(profile("kind", *values))
+        crd = named(objects, "CustomResourceDefinition", "modeldeployments.sluice.dev")
+        return crd["spec"]["versions"][0]
+
+    wanted, seen = render_crd(), render_crd(WITHOUT_SELDON)
     backend = seen["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["backend"]
     assert backend["default"]["type"] == backend["properties"]["type"]["default"] == "Kubernetes"
     assert check_crd_version("", wanted, seen, "").status is CheckStatus.OK
