@@ -8,9 +8,11 @@ import pyarrow as pa
 import pytest
 import sluice
 from sluice.services.labels.outcome_files import read_labels
-from sluice_ledger.records import PairQuery, Target
+from sluice_ledger.queries import PairedOutcomesQuery
+from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.data.workbooks import workbook
+from support.ledger.outcomes import paired_errors, paired_outcomes
 from support.ledger.pair_log import CANDIDATE, STABLE, paired
 
 pytestmark = pytest.mark.filterwarnings("ignore::sluice.errors.SluiceWarning")
@@ -131,9 +133,11 @@ def upload(path, kind, rows):
         ledger.append_predictions(one for pair in pairs for one in paired(*pair))
         ledger.append_labels(one.record for one in read_labels(path, None, correct=False)[0])
         if kind != "amounts":
-            return asdict(ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)) | {"cursor": 0}
-        query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
-        sums = ledger.paired_errors(query).sums
+            return asdict(paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)) | {"cursor": 0}
+        query = PairedOutcomesQuery(
+            deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0
+        )
+        sums = paired_errors(ledger, query).sums
         return sums.stable.total, sums.candidate.total
 
 

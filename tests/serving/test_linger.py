@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.outcomes import arm_outcomes
 from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
 from support.serving.process import Server, running
@@ -34,4 +35,4 @@ def test_the_spool_of_an_unloaded_model_is_shipped_when_the_ledger_recovers(host
         place.parent.unlink()
         server.process.wait(30)
     with SqliteLedger(place) as ledger:
-        assert ledger.arm_outcomes("loans", server.revision, 0).cursor == 1
+        assert arm_outcomes(ledger, "loans", server.revision, 0).cursor == 1

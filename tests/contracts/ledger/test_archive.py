@@ -46,6 +46,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.archive_condition import describe_archive
 from sluice_operator.controller.label_sync import LabelSync
 from support.eventually import eventually
+from support.ledger.outcomes import kpi_outcomes
 from support.ledger.rows import answered, happened, queued, truth
 from support.ledger.service import service
 from support.ledger.world import Hands, new_database, shared_postgres
@@ -238,7 +239,7 @@ def test_early_records_of_a_deployment_without_sampling_are_kept(site: Site) -> 
 
     assert (taken.new, taken.unanswered, taken.unsampled) == (1000, 900, 1)
     assert count_labelled(ledger, "returns") == 1000
-    assert ledger.kpi_outcomes("returns", "returns-a", "purchase", 0).count == 1000
+    assert kpi_outcomes(ledger, "returns", "returns-a", "purchase", 0).count == 1000
 
 
 def test_a_named_label_is_unsampled_although_another_deployment_has_its_row(site: Site) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 from sluice_ledger.records import Conflicts, PairedOutcomes, Prediction
+from support.ledger.outcomes import arm_outcomes, paired_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger
 
@@ -9,7 +10,7 @@ STABLE, CANDIDATE = "churn-a", "churn-b"
 
 
 def pairs(ledger: FullLedger) -> PairedOutcomes:
-    return ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+    return paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
 
 
 def pair(request: str, stable: str = "1", candidate: str = "0") -> tuple[Prediction, ...]:
@@ -53,7 +54,7 @@ def test_a_conflict_within_one_batch_is_detected(ledger):
     assert ledger.append_predictions([answered("r1", said="1"), answered("r1", said="0")]) == 1
     assert ledger.append_labels([truth("r1", "1"), truth("r1", "0")]) == 1
     assert ledger.conflicts() == Conflicts(predictions=1, labels=1)
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 0
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 0
 
 
 def test_a_repeated_conflict_is_counted_once(ledger):
@@ -86,7 +87,7 @@ def test_unusual_strings_round_trip(ledger):
     )
     ledger.append_labels([truth(name, name) for name in names])
 
-    found = [ledger.paired_outcomes(name, "é'", name + "2", 0).same for name in names]
+    found = [paired_outcomes(ledger, name, "é'", name + "2", 0).same for name in names]
 
     assert found == [1] * len(names)
 

@@ -21,6 +21,7 @@ from support.cli.forwarded_installation import ForwardedInstallation, build_obje
 from support.eventually import eventually
 from support.kube.forwarding_api import forwarding_api
 from support.ledger.audit import SECRET, build_event, list_ids
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered
 from support.ledger.service import TOKENS, service, token_of, tokens_file
 from support.ledger.world import new_database
@@ -82,7 +83,7 @@ def test_a_limited_token_stays_in_its_namespace(address):
             lambda: list_ids(limited),
             lambda: list_ids(limited, namespace="bank"),
             lambda: limited.append_audit([build_event(2, namespace="bank")]),
-            lambda: limited.in_namespace("bank").arm_outcomes("churn", "churn-a", 0),
+            lambda: arm_outcomes(limited.in_namespace("bank"), "churn", "churn-a", 0),
             limited.in_namespace("shop").export_audit,
         ):
             with pytest.raises(LedgerError, match="limited to shop"):

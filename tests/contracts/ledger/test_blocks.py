@@ -4,6 +4,7 @@ import pytest
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.records import Score, ScoreBins
+from support.ledger.outcomes import binned_scores, predicted_classes
 from support.ledger.rows import truth
 from support.ledger.world import service_world, sqlite_world
 from support.tiers import integration
@@ -36,9 +37,9 @@ def test_blocks_are_stored_as_their_rows(ledger):
         block("bare", ["0"], None),
     ]
     assert ledger.append_blocks(blocks) == 301
-    assert ledger.predicted_classes("churn", "a", 0).counts == (("1", 200), (ODD, 100), ("0", 1))
+    assert predicted_classes(ledger, "churn", "a", 0).counts == (("1", 200), (ODD, 100), ("0", 1))
     bins = ScoreBins(score=Score.CONFIDENCE, edges=(0.2, 0.5))
-    found = ledger.binned_scores("churn", "a", bins, 0)
+    found = binned_scores(ledger, "churn", "a", bins, 0)
     assert (found.counts, found.rest) == ((100, 100, 100), 1)
 
     ledger.append_labels([truth('"注\\', "1", row=6)])
@@ -52,4 +53,4 @@ def test_an_invalid_row_is_reported_and_the_rest_of_its_block_is_stored(ledger):
     with pytest.raises(RefusedError) as error:
         ledger.append_blocks([block("r", ["1"] * 99 + ["\x00"], None)])
     assert error.value.count == 1
-    assert ledger.predicted_classes("churn", "a", 0).counts == (("1", 99),)
+    assert predicted_classes(ledger, "churn", "a", 0).counts == (("1", 99),)

@@ -11,6 +11,7 @@ from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
 from support.eventually import eventually
+from support.ledger.outcomes import paired_outcomes
 from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.rows import answered, truth
 from support.ledger.service import ServiceProcess
@@ -62,7 +63,7 @@ class Stream:
 
     def look(self) -> None:
         with self.process.address.ledger() as ledger:
-            seen = ledger.paired_outcomes("churn", STABLE, CANDIDATE, self.cursor)
+            seen = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, self.cursor)
         self.cursor, self.worse = seen.cursor, self.worse + seen.worse
 
     def label(self) -> bool:
@@ -102,7 +103,7 @@ def test_nothing_is_lost_or_duplicated_when_a_process_is_killed(process, server,
     assert postgres_size(process.database) == 3 * expected
     assert stream.worse == expected
     with process.address.ledger() as ledger:
-        whole = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        whole = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
     assert (whole.worse, whole.unlabelled, whole.cursor) == (expected, 0, 3 * expected)
 
 

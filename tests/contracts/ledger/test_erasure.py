@@ -12,10 +12,11 @@ from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.postgres.store import PostgresLedger
-from sluice_ledger.queries import PairLogQuery
-from sluice_ledger.records import MaturityQuery, PairQuery, Target
+from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery, PairLogQuery
+from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
+from support.ledger.outcomes import paired_outcomes, paired_segments
 from support.ledger.rows import answered, happened, queued, served, truth
 from support.ledger.world import Hands, new_database
 
@@ -44,7 +45,7 @@ def list_requests(ledger):
 def test_an_erasure_deletes_every_record_of_a_subject_and_keeps_the_counts(ledger):
     visit(ledger, "of-ann", ANN)
     visit(ledger, "of-bob", BOB)
-    before = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+    before = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
 
     planned = ledger.erase_subjects(["unknown", ANN], dry_run=True)
     assert (list_requests(ledger), bool(ledger.read_erasures())) == ({"of-ann", "of-bob"}, False)
@@ -54,9 +55,9 @@ def test_an_erasure_deletes_every_record_of_a_subject_and_keeps_the_counts(ledge
     kinds = ("requests", "labels", "events", "reviews", "served_rows", "conflicts", "visits")
     assert report.counts == {"predictions": 4, **dict.fromkeys(kinds, 1)}
     assert (report.found, report.listed, list_requests(ledger)) == ((1,), (), {"of-bob"})
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0) == replace(before, unlabelled=1)
-    query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
-    assert ledger.paired_segments(query, ["town"]).columns["town"]["Ulm"].unlabelled == 1
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0) == replace(before, unlabelled=1)
+    query = PairedOutcomesQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
+    assert paired_segments(ledger, query, ["town"]).columns["town"]["Ulm"].unlabelled == 1
     assert len(ledger.read_labelled("churn", STABLE, 0).answers) == 1
     erasures = ledger.read_erasures()
     assert (ANN in erasures, BOB in erasures, len(erasures)) == (True, False, 2)
@@ -99,14 +100,14 @@ def test_a_label_that_only_an_erased_subject_had_leaves_the_pair_log(ledger):
         )
         ledger.append_labels([truth(request, label)])
     ledger.append_labels([truth("e", "stays", at=3000.0, correction=True)])
-    before = ledger.paired_outcomes("churn", *both, 0)
+    before = paired_outcomes(ledger, "churn", *both, 0)
 
     ledger.erase_subjects([ANN])
 
     pairs = {"deployment": "churn", "stable": STABLE, "candidate": CANDIDATE}
     page = ledger.query(PairLogQuery(**pairs, cursor=0, since=0))
     assert {*page.labels, *page.previous_labels} == {None, "(erased)", "paused", *classes}
-    assert ledger.paired_outcomes("churn", *both, 0) == before
+    assert paired_outcomes(ledger, "churn", *both, 0) == before
 
 
 def test_late_records_are_discarded_until_the_subject_is_allowed_again(ledger):
@@ -207,10 +208,10 @@ def test_a_purged_file_has_no_trace_of_the_subject(tmp_path):
 
 def count_users(ledger, clock, since):
     clock.turn(600)
-    query = MaturityQuery(
+    query = CohortOutcomesQuery(
         deployment="churn", revision=STABLE, maturity_seconds=60, cursor=since, users_since=since
     )
-    return ledger.cohort_outcomes(query).users
+    return ledger.query(query).users
 
 
 def test_an_unkeyed_user_of_an_older_file_is_counted_once_and_reported_as_unlinked(tmp_path):

@@ -2,14 +2,14 @@
 
 import pytest
 from sluice_ledger.errors import RefusedError
+from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
 from sluice_ledger.records import (
     CohortErrors,
     ErrorSums,
-    MaturityQuery,
     PairedErrors,
-    PairQuery,
     Target,
 )
+from support.ledger.outcomes import cohort_errors, paired_errors
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger
 from support.messages import assert_message
@@ -30,13 +30,17 @@ def declare(ledger: FullLedger, by: str, *classes: str) -> None:
 
 
 def pairs(ledger: FullLedger, cursor: int = 0, highest: float | None = None) -> PairedErrors:
-    query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=cursor)
-    return ledger.paired_errors(query, highest)
+    query = PairedOutcomesQuery(
+        deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=cursor
+    )
+    return paired_errors(ledger, query, highest)
 
 
 def cohort(ledger: FullLedger, cursor: int = 0, highest: float | None = None) -> CohortErrors:
-    due = MaturityQuery(deployment="churn", revision=STABLE, maturity_seconds=HOUR, cursor=cursor)
-    return ledger.cohort_errors(due, highest)
+    due = CohortOutcomesQuery(
+        deployment="churn", revision=STABLE, maturity_seconds=HOUR, cursor=cursor
+    )
+    return cohort_errors(ledger, due, highest)
 
 
 def answer(ledger: FullLedger, request: str, stable: str, candidate: str) -> None:
@@ -128,8 +132,8 @@ def test_a_label_that_was_late_and_is_corrected_is_still_late(ledger, world):
     world.clock.turn(2 * HOUR)
     ledger.append_labels([truth("r0", "1")])
     ledger.take_labels([truth("r0", "2", correction=True)])
-    due = MaturityQuery(deployment="churn", revision=STABLE, maturity_seconds=HOUR, cursor=0)
-    found = ledger.cohort_outcomes(due)
+    due = CohortOutcomesQuery(deployment="churn", revision=STABLE, maturity_seconds=HOUR, cursor=0)
+    found = ledger.query(due)
     assert (found.matured, found.labelled, found.wrong) == (1, 0, 0)
     assert (cohort(ledger).labelled, cohort(ledger).sums.total) == (0, 0.0)
 

@@ -3,7 +3,9 @@
 import pytest
 from sluice_ledger.batch import Contradiction
 from sluice_ledger.errors import RefusedError
-from sluice_ledger.records import Label, MaturityQuery, Target
+from sluice_ledger.queries import CohortOutcomesQuery
+from sluice_ledger.records import Label, Target
+from support.ledger.outcomes import arm_outcomes, paired_outcomes
 from support.ledger.rows import answered, happened, truth
 from support.ledger.world import FullLedger
 from support.messages import assert_message
@@ -17,7 +19,7 @@ def declare(ledger: FullLedger, *classes: str, by: str = STABLE, are_texts: bool
 
 
 def outcomes(ledger: FullLedger, cursor: int = 0) -> tuple[int, int, int, int]:
-    found = ledger.paired_outcomes("churn", STABLE, CANDIDATE, cursor)
+    found = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, cursor)
     return found.worse, found.same, found.better, found.both_wrong
 
 
@@ -39,8 +41,8 @@ def test_a_label_counts_however_it_is_spelled(ledger, known):
     taken = ledger.take_labels([truth(f"r{n}", label) for n, label in enumerate(spellings)])
     assert (taken.new, taken.known) == (4, 1)
     assert outcomes(ledger) == (5, 0, 0, 0)
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 0
-    assert ledger.arm_outcomes("churn", CANDIDATE, 0).wrong == 5
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 0
+    assert arm_outcomes(ledger, "churn", CANDIDATE, 0).wrong == 5
 
 
 def test_a_label_is_parsed_for_each_revision_as_in_its_training(ledger):
@@ -61,7 +63,7 @@ def test_a_label_that_no_model_can_predict_is_rejected_and_the_rest_are_stored(l
     assert error.value.code == "InvalidLabel"
     assert_message(error.value.refusals[0].reason, "0, 1")
     assert [one.index for one in error.value.refusals] == [1, 2, 3]
-    assert ledger.arm_outcomes("churn", STABLE, 0).total == 2
+    assert arm_outcomes(ledger, "churn", STABLE, 0).total == 2
 
 
 @pytest.mark.parametrize("classes", [("0", "1"), ()], ids=["classes", "numbers"])
@@ -73,8 +75,8 @@ def test_an_early_label_that_is_not_a_class_counts_for_no_revision(ledger, class
     for number in range(3):
         answer(ledger, f"r{number}")
     assert outcomes(ledger) == (1, 0, 0, 0)
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).unlabelled == 2
-    assert ledger.arm_outcomes("churn", STABLE, 0).total == 1
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).unlabelled == 2
+    assert arm_outcomes(ledger, "churn", STABLE, 0).total == 1
     assert ledger.take_labels([truth("r0", "1.0")]).new == 1
     assert outcomes(ledger) == (2, 0, 0, 0)
 
@@ -136,8 +138,8 @@ def test_a_correction_counts_for_gates_that_have_not_seen_the_label_yet(ledger):
     assert outcomes(ledger) == (1, 0, 2, 0)
     assert outcomes(ledger, seen) == (0, 0, 1, 0)
     assert outcomes(ledger, ledger.last_arrival()) == (0, 0, 0, 0)
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 2
-    assert ledger.arm_outcomes("churn", CANDIDATE, 0).wrong == 1
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 2
+    assert arm_outcomes(ledger, "churn", CANDIDATE, 0).wrong == 1
     assert ledger.take_labels([truth("r2", "0")]).known == 1
 
 
@@ -155,7 +157,7 @@ def test_a_label_and_its_correction_may_arrive_together(ledger):
 
 
 def test_a_correction_counts_for_maturing_predictions_if_it_was_in_time(ledger, world):
-    due = MaturityQuery(deployment="churn", revision=STABLE, maturity_seconds=60, cursor=0)
+    due = CohortOutcomesQuery(deployment="churn", revision=STABLE, maturity_seconds=60, cursor=0)
     ledger.append_predictions([answered("early"), answered("late")])
     ledger.append_labels([truth("early", "0"), truth("late", "0")])
     world.clock.turn(30)
@@ -163,7 +165,7 @@ def test_a_correction_counts_for_maturing_predictions_if_it_was_in_time(ledger, 
     world.clock.turn(60)
     ledger.append_labels([truth("late", "1", correction=True)])
     world.clock.turn(60)
-    found = ledger.cohort_outcomes(due)
+    found = ledger.query(due)
     assert (found.matured, found.labelled, found.wrong) == (2, 2, 1)
 
 
@@ -182,7 +184,7 @@ def test_a_revision_that_is_served_again_may_have_other_classes(ledger):
 def test_a_non_string_label_is_interpreted_by_its_value(ledger, label, wrong):
     ledger.append_predictions([answered("r1")])
     ledger.append_labels([Label(request_id="r1", row=0, label=label, at=5.0)])
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == wrong
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == wrong
 
 
 @pytest.mark.parametrize("label", ["with\x00nul", "l" * 1025, float("nan")])

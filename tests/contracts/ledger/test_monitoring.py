@@ -21,6 +21,7 @@ from sluice_ledger.monitoring import (
     SummaryPage,
 )
 from sluice_ledger.records import Target
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered, document_key, queued, reviewed, summarized, truth
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
@@ -181,7 +182,7 @@ def test_labels_are_normalized_like_predictions_and_match_the_gates_error_count(
         ledger.append_predictions([answered(by, by, said, row) for row in range(3)])
         ledger.append_labels([truth(by, label, row) for row, label in enumerate(labels)])
         assert read_labels(ledger, by=by) == spelled
-        assert ledger.arm_outcomes("churn", by, 0).wrong == 2
+        assert arm_outcomes(ledger, "churn", by, 0).wrong == 2
 
 
 def test_a_correction_reaches_only_readers_that_have_not_passed_the_prediction(ledger):
@@ -228,7 +229,7 @@ def test_a_review_row_has_the_label_that_gates_count(ledger):
     )
     assert read_waiting(ledger) == ["d"]
     assert ledger.read_reviews("other", 0, labelled=True).rows == ()
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 2
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 2
     answers = ledger.read_labelled("churn", STABLE, 0).answers
     assert [one.is_selected for one in answers] == [True, False, True, False]
 

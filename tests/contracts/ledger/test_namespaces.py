@@ -10,6 +10,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.outcomes import arm_outcomes, kpi_outcomes, paired_outcomes
 from support.ledger.queries import build_queries
 from support.ledger.rows import (
     answered,
@@ -43,7 +44,7 @@ def predict(ledger, *requests, said="1", **other):
 
 
 def count_pairs(ledger, cursor=0, deployment="churn"):
-    found = ledger.paired_outcomes(deployment, STABLE, CANDIDATE, cursor)
+    found = paired_outcomes(ledger, deployment, STABLE, CANDIDATE, cursor)
     return found.worse, found.same, found.better, found.unlabelled
 
 
@@ -69,7 +70,7 @@ def test_equal_names_and_ids_in_another_namespace_change_no_result(world, shop, 
     fill(bank, "0", 5.0)
     assert query_all(shop) == alone
     assert (count_pairs(shop), count_pairs(bank)) == ((0, 1, 0, 1), (0, 0, 1, 1))
-    assert bank.kpi_outcomes("churn", CANDIDATE, "purchase", 0).total == 5
+    assert kpi_outcomes(bank, "churn", CANDIDATE, "purchase", 0).total == 5
     assert [one.label for one in bank.read_labelled("churn", STABLE, 0).answers] == ["0"]
     assert set(asdict(bank.conflicts()).values()) == {0}
 
@@ -90,7 +91,7 @@ def test_retries_conflicts_and_corrections_use_the_ids_that_the_client_sent(shop
     (conflict,) = bank.take_labels([truth("r", "0")]).contradictions
     assert (conflict.request_id, conflict.kept) == ("r", "1")
     assert bank.take_labels([truth("r", "0", correction=True)]).corrected == 1
-    assert [one.arm_outcomes("churn", STABLE, 0).wrong for one in (shop, bank)] == [0, 1]
+    assert [arm_outcomes(one, "churn", STABLE, 0).wrong for one in (shop, bank)] == [0, 1]
     predict(shop, "only-shop")
     (refusal,) = bank.take_labels([truth("only-shop")], answered_only=True).refused
     assert (refusal.code, "'only-shop'" in refusal.reason) == ("UnknownRequestId", True)
@@ -122,7 +123,7 @@ def test_each_namespace_has_its_own_monitoring_data(shop, bank):
 def test_a_rollout_continues_while_its_clients_are_upgraded_one_by_one(ledger, shop, bank):
     predict(ledger, "before", "late")
     ledger.append_labels([truth("before")])
-    cursor = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).cursor
+    cursor = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).cursor
     assert count_pairs(shop) == (0, 1, 0, 1)
     predict(bank, "late", said="0")
     ledger.append_predictions([answered("mixed", STABLE)])
@@ -176,7 +177,7 @@ def test_batches_of_several_namespaces_in_one_commit_are_kept_apart(tmp_path):
     with SqliteLedger(tmp_path / "db") as ledger:
         results = ledger.append([*batches, replace(labelled, namespace="bank")])
         counts = [
-            ledger.in_namespace(one).arm_outcomes("churn", STABLE, 0) for one in ("shop", "bank")
+            arm_outcomes(ledger.in_namespace(one), "churn", STABLE, 0) for one in ("shop", "bank")
         ]
     assert [(one.new, len(one.refused)) for one in results] == [(0, 1), (1, 0), (1, 0), (1, 0)]
     assert [one.total for one in counts] == [0, 1]

@@ -5,7 +5,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import pytest
-from sluice_ledger.records import KpiDefinition, MaturityQuery
+from sluice_ledger.queries import CohortOutcomesQuery
+from sluice_ledger.records import KpiDefinition
+from support.ledger.outcomes import paired_outcomes, paired_predictions, worth_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger, LedgerWorld
 
@@ -52,11 +54,11 @@ def test_windows_add_up_with_concurrent_writers(world):
     cursor, worse, looks = 0, 0, 0
     with writers(world) as threads:
         while any(thread.is_alive() for thread in threads):
-            window = reader.paired_outcomes("churn", STABLE, CANDIDATE, cursor)
+            window = paired_outcomes(reader, "churn", STABLE, CANDIDATE, cursor)
             assert window.cursor >= cursor
             cursor, worse, looks = window.cursor, worse + window.worse, looks + 1
-    worse += reader.paired_outcomes("churn", STABLE, CANDIDATE, cursor).worse
-    whole = reader.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+    worse += paired_outcomes(reader, "churn", STABLE, CANDIDATE, cursor).worse
+    whole = paired_outcomes(reader, "churn", STABLE, CANDIDATE, 0)
     reader.close()
 
     assert looks > 1
@@ -71,18 +73,18 @@ def test_cohorts_values_and_agreement_add_up_with_concurrent_writers_as_time_pas
     with writers(world) as threads:
         while any(thread.is_alive() for thread in threads):
             world.clock.turn(7.0)
-            cohort = reader.cohort_outcomes(due(aged))
+            cohort = reader.query(due(aged))
             assert cohort.cursor >= aged
             aged, matured = cohort.cursor, matured + cohort.matured
             labelled += cohort.labelled
-            pairs = reader.paired_predictions("churn", STABLE, CANDIDATE, since)
+            pairs = paired_predictions(reader, "churn", STABLE, CANDIDATE, since)
             since, same = pairs.cursor, same + pairs.same
             different += pairs.different
     world.clock.turn(3600.0)
-    rest = reader.cohort_outcomes(due(aged))
-    pairs = reader.paired_predictions("churn", STABLE, CANDIDATE, since)
-    whole = reader.cohort_outcomes(due(0))
-    worth = reader.worth_outcomes(due(0), KpiDefinition(name="purchase"))
+    rest = reader.query(due(aged))
+    pairs = paired_predictions(reader, "churn", STABLE, CANDIDATE, since)
+    whole = reader.query(due(0))
+    worth = worth_outcomes(reader, due(0), KpiDefinition(name="purchase"))
     reader.close()
 
     assert matured + rest.matured == whole.matured == worth.count == WRITERS * BATCHES * ROWS
@@ -90,8 +92,8 @@ def test_cohorts_values_and_agreement_add_up_with_concurrent_writers_as_time_pas
     assert (same + pairs.same, different + pairs.different) == (0, WRITERS * BATCHES * ROWS)
 
 
-def due(cursor: int) -> MaturityQuery:
-    return MaturityQuery(
+def due(cursor: int) -> CohortOutcomesQuery:
+    return CohortOutcomesQuery(
         deployment="churn", revision=CANDIDATE, maturity_seconds=15.0, cursor=cursor
     )
 

@@ -2,6 +2,7 @@
 
 import pytest
 from sluice_ledger.records import ArmOutcomes, PairedOutcomes, Prediction
+from support.ledger.outcomes import arm_outcomes, paired_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger
 
@@ -9,7 +10,7 @@ STABLE, CANDIDATE = "churn-a", "churn-b"
 
 
 def pairs(ledger: FullLedger, cursor: int = 0) -> PairedOutcomes:
-    return ledger.paired_outcomes("churn", STABLE, CANDIDATE, cursor)
+    return paired_outcomes(ledger, "churn", STABLE, CANDIDATE, cursor)
 
 
 def pair(request: str, stable: str = "1", candidate: str = "1") -> tuple[Prediction, ...]:
@@ -19,7 +20,7 @@ def pair(request: str, stable: str = "1", candidate: str = "1") -> tuple[Predict
 def test_an_empty_ledger_has_no_outcomes(ledger):
     nothing = PairedOutcomes(worse=0, same=0, better=0, unlabelled=0, cursor=0)
     assert pairs(ledger) == nothing
-    assert ledger.arm_outcomes("churn", STABLE, 0) == ArmOutcomes(total=0, wrong=0, cursor=0)
+    assert arm_outcomes(ledger, "churn", STABLE, 0) == ArmOutcomes(total=0, wrong=0, cursor=0)
     assert ledger.last_arrival() == 0
 
 
@@ -37,7 +38,7 @@ def test_either_revision_can_be_queried_as_stable(ledger):
     ledger.append_predictions([*pair("r1", "1", "0"), *pair("r2", "1", "0"), *pair("r3", "0", "1")])
     ledger.append_labels([truth("r1"), truth("r2"), truth("r3")])
 
-    turned = ledger.paired_outcomes("churn", CANDIDATE, STABLE, 0)
+    turned = paired_outcomes(ledger, "churn", CANDIDATE, STABLE, 0)
 
     assert (turned.worse, turned.better) == (1, 2)
     assert (pairs(ledger).worse, pairs(ledger).better) == (2, 1)
@@ -59,7 +60,7 @@ def test_a_pair_is_complete_whichever_part_arrives_last(ledger, order):
 
     assert before.worse == 0
     assert pairs(ledger, before.cursor).worse == 1
-    assert ledger.arm_outcomes("churn", CANDIDATE, 0) == ArmOutcomes(total=1, wrong=1, cursor=3)
+    assert arm_outcomes(ledger, "churn", CANDIDATE, 0) == ArmOutcomes(total=1, wrong=1, cursor=3)
 
 
 def test_a_pair_without_label_waits(ledger):
@@ -91,7 +92,7 @@ def test_three_revisions_make_three_pairs(ledger):
     ledger.append_labels([truth("r1")])
 
     counts = {
-        (stable, candidate): ledger.paired_outcomes("churn", stable, candidate, 0)
+        (stable, candidate): paired_outcomes(ledger, "churn", stable, candidate, 0)
         for stable, candidate in ("ab", "ac", "bc")
     }
 
@@ -128,15 +129,15 @@ def test_another_deployment_and_another_candidate_are_not_counted(ledger):
     )
     ledger.append_labels([truth("r1"), truth("r2")])
     assert pairs(ledger).same == 0
-    assert ledger.paired_outcomes("churn", STABLE, "churn-c", 0).same == 1
+    assert paired_outcomes(ledger, "churn", STABLE, "churn-c", 0).same == 1
 
 
 def test_an_arm_counts_its_labelled_predictions(ledger):
     ledger.append_predictions([answered("r1", said="0"), answered("r2"), answered("r3")])
     ledger.append_labels([truth("r1"), truth("r2")])
-    first = ledger.arm_outcomes("churn", STABLE, 0)
+    first = arm_outcomes(ledger, "churn", STABLE, 0)
     ledger.append_labels([truth("r3")])
-    second = ledger.arm_outcomes("churn", STABLE, first.cursor)
+    second = arm_outcomes(ledger, "churn", STABLE, first.cursor)
 
     assert first == ArmOutcomes(total=2, wrong=1, cursor=5)
     assert second == ArmOutcomes(total=1, wrong=0, cursor=6)

@@ -9,6 +9,7 @@ from sluice_ledger import pair_pages
 from sluice_ledger.aggregate import pair_chunks
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.records import Label, Prediction, Target
+from support.ledger.outcomes import paired_outcomes
 from support.ledger.pair_log import CANDIDATE, STABLE, list_changes, paired, read_log
 from support.ledger.rows import answered, truth
 
@@ -195,4 +196,4 @@ def test_the_net_result_is_independent_of_arrival_order_and_paging(
         cursor, has_more = page.cursor, page.has_more
     assert Counter(one[1:] for one in state.elements()) == expected
     worse = sum(one[0] == one[-1] != one[1] for one in expected.elements())
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).worse == worse
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).worse == worse

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from sluice_ledger.postgres.store import PostgresLedger
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import new_database
 
@@ -94,7 +95,7 @@ def test_a_ledger_works_behind_a_pooler(pooler):
     with PostgresLedger(pooler.url) as ledger:
         ledger.append_predictions([answered("r1")])
         assert ledger.append_labels([truth("r1")]) == 1
-        assert ledger.arm_outcomes("churn", "churn-a", 0).total == 1
+        assert arm_outcomes(ledger, "churn", "churn-a", 0).total == 1
     assert pooler.refused == []
 
 

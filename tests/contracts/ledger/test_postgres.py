@@ -15,10 +15,18 @@ from sluice_ledger.postgres.engine import run_statement
 from sluice_ledger.postgres.migrate import migrations
 from sluice_ledger.postgres.snapshot import PostgresSnapshot
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
-from sluice_ledger.queries import ArchiveQuery, LogStartQuery, PairingQuery, RequestQuery
-from sluice_ledger.records import Conflicts, MaturityQuery, PairQuery
+from sluice_ledger.queries import (
+    ArchiveQuery,
+    CohortOutcomesQuery,
+    LogStartQuery,
+    PairedOutcomesQuery,
+    PairingQuery,
+    RequestQuery,
+)
+from sluice_ledger.records import Conflicts
 from sluice_ledger.url import open_ledger
 from sqlalchemy import event
+from support.ledger.outcomes import kpi_outcomes, paired_outcomes, paired_segments
 from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, truth
@@ -79,7 +87,7 @@ def partitions(database: str) -> list[str]:
 
 
 def unlabelled(ledger: PostgresLedger) -> int:
-    return ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).unlabelled
+    return paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).unlabelled
 
 
 def test_partitions_are_created_some_days_ahead(ledger, database):
@@ -108,7 +116,7 @@ def test_a_label_matches_a_prediction_from_another_day(ledger, calendar):
     ledger.append_predictions([answered("r1", CANDIDATE, "0")])
     calendar.turn(3)
     ledger.append_labels([truth("r1")])
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).worse == 1
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).worse == 1
 
 
 def test_a_clock_that_goes_back_does_not_reopen_a_day(ledger, database, calendar):
@@ -268,7 +276,7 @@ def test_gate_counts_outlive_their_source_rows(ledger, calendar):
     ledger.append_labels([truth("r1")])
     calendar.turn(2)
     ledger.maintain_partitions(days=2)
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).worse == 1
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).worse == 1
 
 
 def test_pairs_of_a_dropped_day_no_longer_wait(ledger, calendar):
@@ -315,7 +323,7 @@ def test_an_erased_subject_leaves_nothing_but_counts(ledger, database):
     assert (gone.requests, gone.predictions, gone.labels, gone.events) == (2, 4, 1, 1)
     assert raw(database, "SELECT DISTINCT request_id FROM prediction") == [("r3",)]
     assert ledger.conflicts() == Conflicts(predictions=0, labels=0)
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).same == 1
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).same == 1
     assert unlabelled(ledger) == 1
     assert ledger.erase("ann").requests == 0
 
@@ -331,10 +339,10 @@ def test_erasing_a_user_removes_their_requests_visits_and_waiting_pairs(ledger, 
 
     gone = ledger.erase("ann")
 
-    query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
+    query = PairedOutcomesQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0)
     assert (gone.requests, gone.predictions) == (1, 2)
     assert len(raw(database, "SELECT subject FROM visit")) == 1
-    assert ledger.paired_segments(query, ["town"]).columns["town"]["Ulm"].unlabelled == 1
+    assert paired_segments(ledger, query, ["town"]).columns["town"]["Ulm"].unlabelled == 1
 
 
 def test_returning_users_add_at_most_one_sum_per_prediction_and_column(database):
@@ -355,9 +363,11 @@ def test_returning_users_add_at_most_one_sum_per_prediction_and_column(database)
         ledger.append_labels([truth(f"a{one}") for one in users])
         ledger.take_labels([truth(f"a{one}", "0", correction=True) for one in users])
         clock.turn(100)
-        due = MaturityQuery(deployment="churn", revision=CANDIDATE, maturity_seconds=60, cursor=0)
-        every = ledger.cohort_outcomes(due)
-        first = ledger.cohort_outcomes(replace(due, cursor=since + 3, users_since=since + 3))
+        due = CohortOutcomesQuery(
+            deployment="churn", revision=CANDIDATE, maturity_seconds=60, cursor=0
+        )
+        every = ledger.query(due)
+        first = ledger.query(replace(due, cursor=since + 3, users_since=since + 3))
     assert (every.matured, every.labelled, every.wrong) == (15, 5, 5)
     assert (first.matured, first.labelled, first.wrong) == (5, 3, 3)
 
@@ -430,8 +440,8 @@ def test_the_longest_names_fit_into_every_index(ledger):
     ledger.append_predictions([answered(names[0], names[2], "y" * 1024, deployment=names[1])])
     ledger.append_labels([truth(names[0])])
     ledger.append_events([happened(names[0], names[0], name=names[1])])
-    assert ledger.paired_outcomes(names[1], names[2], names[3], 0).same == 1
-    assert ledger.kpi_outcomes(names[1], names[2], names[1], 0).count == 1
+    assert paired_outcomes(ledger, names[1], names[2], names[3], 0).same == 1
+    assert kpi_outcomes(ledger, names[1], names[2], names[1], 0).count == 1
 
 
 def test_no_gate_query_reads_a_prediction_or_scans_a_table(ledger, monkeypatch):

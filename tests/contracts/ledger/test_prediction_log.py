@@ -5,10 +5,10 @@ from dataclasses import asdict, astuple, replace
 import pytest
 from sluice_ledger.blocks import BlockLedger, PredictionBlock, expand_blocks
 from sluice_ledger.monitoring import PAGE_ROWS
-from sluice_ledger.queries import RequestQuery
-from sluice_ledger.records import MaturityQuery
+from sluice_ledger.queries import CohortOutcomesQuery, RequestQuery
 from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.sqlite.store import SqliteLedger
+from support.ledger.outcomes import kpi_outcomes
 from support.ledger.rows import answered, happened, truth
 
 ODD = '注"},{"request_id":"\\\n😀'
@@ -61,11 +61,11 @@ def test_a_batch_joins_earlier_and_later_labels_and_events(world, ledger):
     ledger.append_labels([truth("late")])
     world.clock.turn(100)
 
-    due = MaturityQuery(deployment="churn", revision="churn-a", maturity_seconds=60, cursor=0)
-    found = ledger.cohort_outcomes(due)
+    due = CohortOutcomesQuery(deployment="churn", revision="churn-a", maturity_seconds=60, cursor=0)
+    found = ledger.query(due)
     assert (found.matured, found.labelled, found.wrong) == (4, 2, 1)
-    assert ledger.cohort_outcomes(replace(due, users_since=0)).matured == 1
-    assert ledger.kpi_outcomes("churn", "churn-a", "purchase", 0).count == 1
+    assert ledger.query(replace(due, users_since=0)).matured == 1
+    assert kpi_outcomes(ledger, "churn", "churn-a", "purchase", 0).count == 1
 
 
 def test_a_packed_block_is_logged_once_even_if_it_is_unpacked_between_pages(tmp_path):

@@ -7,6 +7,7 @@ from sluice_ledger import sql_review_draws
 from sluice_ledger.aggregate import pair_chunks
 from sluice_ledger.queries import ReviewedPairsQuery
 from support.ledger.inputs import POLICY, record_inputs
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.pair_log import CANDIDATE, STABLE, read_log
 from support.ledger.review_rows import review_row
 from support.ledger.rollout_reviews import draw, predict
@@ -45,7 +46,7 @@ def test_a_reviewers_label_reaches_no_other_count(ledger):
     assert ledger.take_labels([truth(row.request_id, "1", by="ann", correction=True)]).corrected
     assert not any(read_log(ledger).labels)
     assert not ledger.read_labelled("churn", STABLE, 0).answers
-    assert not ledger.arm_outcomes("churn", STABLE, 0).total
+    assert not arm_outcomes(ledger, "churn", STABLE, 0).total
 
     assert ledger.take_labels([truth(row.request_id, "0")]).new
     (outcome,) = ledger.read_labelled("churn", STABLE, 0).answers

@@ -3,6 +3,7 @@
 import random
 
 from sluice_ledger.records import Conflicts, KpiOutcomes, PairedPredictions, PredictedClasses
+from support.ledger.outcomes import kpi_outcomes, paired_predictions, predicted_classes
 from support.ledger.rows import answered, happened
 
 STABLE, CANDIDATE = "churn-a", "churn-b"
@@ -13,8 +14,8 @@ def test_classes_are_counted_by_name_most_frequent_first(ledger):
     ledger.append_predictions([answered(f"r{n}", said=text) for n, text in enumerate(said)])
     ledger.append_predictions([answered("r9", CANDIDATE, "yes", mirrored=True)])
 
-    stable = ledger.predicted_classes("churn", STABLE, 0)
-    candidate = ledger.predicted_classes("churn", CANDIDATE, 0)
+    stable = predicted_classes(ledger, "churn", STABLE, 0)
+    candidate = predicted_classes(ledger, "churn", CANDIDATE, 0)
 
     assert stable.counts == (("no", 3), ("maybe", 1), ("yes", 1))
     assert (candidate.counts, candidate.rest) == ((("yes", 1),), 0)
@@ -22,19 +23,19 @@ def test_classes_are_counted_by_name_most_frequent_first(ledger):
 
 def test_class_counts_since_a_cursor_include_only_new_predictions(ledger):
     ledger.append_predictions([answered("r1", said="no")])
-    first = ledger.predicted_classes("churn", STABLE, 0)
+    first = predicted_classes(ledger, "churn", STABLE, 0)
     ledger.append_predictions([answered("r1", said="no"), answered("r2", said="yes")])
-    second = ledger.predicted_classes("churn", STABLE, first.cursor)
+    second = predicted_classes(ledger, "churn", STABLE, first.cursor)
 
     assert second.counts == (("yes", 1),)
     nothing = PredictedClasses(counts=(), rest=0, cursor=second.cursor)
-    assert ledger.predicted_classes("churn", STABLE, second.cursor) == nothing
+    assert predicted_classes(ledger, "churn", STABLE, second.cursor) == nothing
 
 
 def test_only_the_most_common_classes_are_listed_and_none_is_lost(ledger):
     rows = [answered(f"{name}-{n}", said=f"class {name:03}") for name in range(100) for n in (0, 1)]
     ledger.append_predictions([*rows, answered("one more", said="class 007")])
-    found = ledger.predicted_classes("churn", STABLE, 0)
+    found = predicted_classes(ledger, "churn", STABLE, 0)
     assert len(found.counts) == 32
     assert found.counts[0] == ("class 007", 3)
     assert sum(often for _, often in found.counts) + found.rest == 201
@@ -44,23 +45,23 @@ def test_too_many_distinct_values_are_counted_as_the_rest(ledger):
     for commit in range(3):
         rows = [answered(f"{commit}-{n}", said=f"{commit + n / 1000}") for n in range(50)]
         ledger.append_predictions(rows)
-    found = ledger.predicted_classes("churn", STABLE, 0)
+    found = predicted_classes(ledger, "churn", STABLE, 0)
     assert sum(often for _, often in found.counts) + found.rest == 150
     assert found.rest >= 118
 
 
 def test_pairs_agree_or_differ_without_a_label(ledger):
     ledger.append_predictions([answered("r1"), answered("r1", CANDIDATE)])
-    first = ledger.paired_predictions("churn", STABLE, CANDIDATE, 0)
+    first = paired_predictions(ledger, "churn", STABLE, CANDIDATE, 0)
     ledger.append_predictions([answered("r2", CANDIDATE, "0"), answered("r3", CANDIDATE)])
     ledger.append_predictions([answered("r2"), answered("r4")])
-    second = ledger.paired_predictions("churn", STABLE, CANDIDATE, first.cursor)
+    second = paired_predictions(ledger, "churn", STABLE, CANDIDATE, first.cursor)
 
     assert first == PairedPredictions(same=1, different=0, cursor=2)
     assert second == PairedPredictions(same=0, different=1, cursor=6)
-    turned = ledger.paired_predictions("churn", CANDIDATE, STABLE, 0)
+    turned = paired_predictions(ledger, "churn", CANDIDATE, STABLE, 0)
     assert (turned.same, turned.different) == (1, 1)
-    assert ledger.paired_predictions("churn", STABLE, CANDIDATE, second.cursor).different == 0
+    assert paired_predictions(ledger, "churn", STABLE, CANDIDATE, second.cursor).different == 0
 
 
 def test_events_count_only_for_predictions_that_users_saw(ledger):
@@ -69,20 +70,20 @@ def test_events_count_only_for_predictions_that_users_saw(ledger):
     assert ledger.append_events([happened("e1", "r1", 2.0), happened("e2", "r1", 3.0)]) == 1
     assert ledger.append_events([happened("e1", "r1", 7.0)]) == 0
 
-    seen = ledger.kpi_outcomes("churn", STABLE, "purchase", 0)
+    seen = kpi_outcomes(ledger, "churn", STABLE, "purchase", 0)
 
     assert seen == KpiOutcomes(count=2, total=5.0, squares=13.0, cursor=4)
-    assert ledger.kpi_outcomes("churn", STABLE, "purchase", 3).count == 1
-    assert ledger.kpi_outcomes("churn", CANDIDATE, "purchase", 0).count == 0
-    assert ledger.kpi_outcomes("churn", STABLE, "complaint", 0).count == 0
+    assert kpi_outcomes(ledger, "churn", STABLE, "purchase", 3).count == 1
+    assert kpi_outcomes(ledger, "churn", CANDIDATE, "purchase", 0).count == 0
+    assert kpi_outcomes(ledger, "churn", STABLE, "complaint", 0).count == 0
     assert ledger.conflicts() == Conflicts(predictions=0, labels=0, events=1)
 
 
 def test_an_early_event_is_counted_when_its_prediction_arrives(ledger):
     ledger.append_events([happened("e1", "r1", 2.0)])
-    before = ledger.kpi_outcomes("churn", STABLE, "purchase", 0)
+    before = kpi_outcomes(ledger, "churn", STABLE, "purchase", 0)
     ledger.append_predictions([answered("r1", STABLE)])
-    after = ledger.kpi_outcomes("churn", STABLE, "purchase", before.cursor)
+    after = kpi_outcomes(ledger, "churn", STABLE, "purchase", before.cursor)
     assert (before.count, after.count, after.total) == (0, 1, 2.0)
 
 
@@ -92,6 +93,6 @@ def test_a_long_prediction_in_any_script_is_stored(ledger):
     texts = ["".join(chr(chance.randrange(0x4E00, 0x9FA5)) for _ in range(1024)) for _ in range(3)]
     rows = [answered(f"r{number}", said=text) for number, text in enumerate([*texts, "yes"])]
     assert ledger.append_predictions(rows) == 4
-    found = ledger.predicted_classes("churn", STABLE, 0)
+    found = predicted_classes(ledger, "churn", STABLE, 0)
     assert ("yes", 1) in found.counts
     assert sum(often for _, often in found.counts) + found.rest == 4

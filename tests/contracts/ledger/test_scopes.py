@@ -9,6 +9,7 @@ from sluice_ledger.queries import FeedbackQuery
 from sluice_ledger.records import SHARED, Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
+from support.ledger.outcomes import arm_outcomes, kpi_outcomes, paired_outcomes
 from support.ledger.rows import answered, happened, queued, truth
 
 NAMES = ("risk", "returns")
@@ -30,11 +31,11 @@ def judge(ledger) -> list[str]:
     """Return the label that judges each deployment, after checking that all readers agree."""
     found = []
     for name in NAMES:
-        pairs = ledger.paired_outcomes(name, f"{name}-a", f"{name}-b", 0)
+        pairs = paired_outcomes(ledger, name, f"{name}-a", f"{name}-b", 0)
         text = "1" * pairs.worse + "0" * pairs.better + "?" * pairs.unlabelled
         monitored = [one.label for one in ledger.read_labelled(name, f"{name}-a", 0).answers]
         assert monitored == list(text.strip("?"))
-        assert ledger.arm_outcomes(name, f"{name}-a", 0).wrong == text.count("0")
+        assert arm_outcomes(ledger, name, f"{name}-a", 0).wrong == text.count("0")
         found.append(text)
     return found
 
@@ -148,7 +149,7 @@ def test_recorded_inputs_get_only_the_label_of_their_deployment(ledger, is_early
 def test_an_event_is_shared_unless_it_names_its_deployment(both):
     own = replace(happened("own", "r", 5.0), deployment="risk")
     both.append_events([happened("shared", "r"), own])
-    totals = [both.kpi_outcomes(name, f"{name}-a", "purchase", 0).total for name in NAMES]
+    totals = [kpi_outcomes(both, name, f"{name}-a", "purchase", 0).total for name in NAMES]
     assert totals == [6.0, 1.0]
     taken = both.take_events([own, replace(own, deployment="returns", value=6.0)])
     assert (taken.known, taken.contradicting) == (1, 1)
@@ -169,7 +170,7 @@ def test_an_event_that_is_sent_again_counts_once_for_each_deployment(
     world.clock.turn(100)
 
     for name, total in {"risk": 5, "returns": 7, "return": third}.items():
-        assert both.kpi_outcomes(name, f"{name}-a", "purchase", 0).total == total
+        assert kpi_outcomes(both, name, f"{name}-a", "purchase", 0).total == total
         asked = {"deployment": name, "revision": f"{name}-a", "name": "purchase", "cursor": 0}
         assert both.query(FeedbackQuery(**asked, maturity_seconds=10, users_since=0)).total == total
 
@@ -178,5 +179,5 @@ def test_an_erasure_deletes_all_labels_and_the_pairs_that_waited(ledger):
     ledger.append_predictions([one for name in NAMES for one in predict(name, subject="ann")])
     ledger.append_labels([label("risk")])
     assert ledger.erase_subjects(["ann"]).counts["labels"] == 1
-    waiting = [ledger.paired_outcomes(one, f"{one}-a", f"{one}-b", 0).unlabelled for one in NAMES]
+    waiting = [paired_outcomes(ledger, one, f"{one}-a", f"{one}-b", 0).unlabelled for one in NAMES]
     assert waiting == [0, 0]

@@ -7,12 +7,21 @@ from dataclasses import replace
 import pytest
 from sluice_ledger.blocks import BlockLedger, PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError
-from sluice_ledger.records import KpiDefinition, MaturityQuery, PairQuery, Target
+from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
+from sluice_ledger.records import KpiDefinition, Target
 from sluice_ledger.segments import (
     SegmentPolicy,
     build_segment_key,
     read_segment_policy,
     request_segments,
+)
+from support.ledger.outcomes import (
+    cohort_errors,
+    cohort_segments,
+    paired_errors,
+    paired_outcomes,
+    paired_segments,
+    worth_outcomes,
 )
 from support.ledger.rows import answered, happened, truth
 
@@ -25,11 +34,13 @@ def tags(name, defined_by=CANDIDATE):
 
 
 def pairs(cursor=0, stable=STABLE, candidate=CANDIDATE):
-    return PairQuery(deployment="churn", stable=stable, candidate=candidate, cursor=cursor)
+    return PairedOutcomesQuery(
+        deployment="churn", stable=stable, candidate=candidate, cursor=cursor
+    )
 
 
 def due(revision, cursor=0, users_since=None):
-    return MaturityQuery(
+    return CohortOutcomesQuery(
         deployment="churn",
         revision=revision,
         maturity_seconds=60,
@@ -79,10 +90,10 @@ def test_windows_of_pairs_add_up_by_segment_in_any_order_of_arrival(ledger, stab
         part = arrivals[start : start + 70]
         ledger.append_labels([one for one in part if hasattr(one, "label")])
         ledger.append_predictions([one for one in part if not hasattr(one, "label")] * 2)
-        window = ledger.paired_segments(pairs(cursor, stable, candidate), [COLUMN, "untagged"])
-        outcomes = ledger.paired_outcomes("churn", stable, candidate, cursor)
+        window = paired_segments(ledger, pairs(cursor, stable, candidate), [COLUMN, "untagged"])
+        outcomes = paired_outcomes(ledger, "churn", stable, candidate, cursor)
         assert (window.total.worse, window.cursor) == (outcomes.worse, outcomes.cursor)
-        assert window.total.sums == ledger.paired_errors(pairs(cursor, stable, candidate)).sums
+        assert window.total.sums == paired_errors(ledger, pairs(cursor, stable, candidate)).sums
         cursor = window.cursor
         for name, one in window.columns[COLUMN].items():
             found.update(
@@ -106,13 +117,13 @@ def test_a_corrected_label_changes_its_segment_only_for_gates_that_have_not_coun
     ledger.append_labels([truth("r", "4", correction=True)])
     world.clock.turn(100)
 
-    north = ledger.paired_segments(pairs(), [COLUMN], highest=2).columns[COLUMN]["north"]
-    cohort = ledger.cohort_segments(due(CANDIDATE), CANDIDATE, [COLUMN]).columns[COLUMN]["north"]
+    north = paired_segments(ledger, pairs(), [COLUMN], highest=2).columns[COLUMN]["north"]
+    cohort = cohort_segments(ledger, due(CANDIDATE), CANDIDATE, [COLUMN]).columns[COLUMN]["north"]
 
     assert (north.worse, north.better) == (0, 1)
     assert (north.sums.stable.total, north.sums.candidate.total) == (2, 0)
     assert (cohort.labelled, cohort.wrong, cohort.sums.total) == (1, 0, 0)
-    assert ledger.paired_segments(pairs(cursor), [COLUMN]).columns == {COLUMN: {}}
+    assert paired_segments(ledger, pairs(cursor), [COLUMN]).columns == {COLUMN: {}}
 
 
 def test_cohorts_count_large_requests_and_timely_labels_by_segment(ledger, world):
@@ -124,12 +135,12 @@ def test_cohorts_count_large_requests_and_timely_labels_by_segment(ledger, world
     world.clock.turn(100)
     ledger.append_labels([truth("large", "no", row=302)])
 
-    found = ledger.cohort_segments(due(STABLE), CANDIDATE, [COLUMN])
+    found = cohort_segments(ledger, due(STABLE), CANDIDATE, [COLUMN])
 
     counts = {k: (n.unlabelled, n.labelled, n.wrong) for k, n in found.columns[COLUMN].items()}
     assert counts == {"north": (199, 1, 1), "south": (399, 1, 0)}
     assert (found.total.matured, found.classifiers) == (602, (STABLE,))
-    again = ledger.cohort_segments(due(STABLE, found.cursor), CANDIDATE, [COLUMN])
+    again = cohort_segments(ledger, due(STABLE, found.cursor), CANDIDATE, [COLUMN])
     assert again.columns == {COLUMN: {}}
     labelled = ledger.read_labelled("churn", STABLE, 0).answers
     assert [one.segments for one in labelled] == [tags("north"), tags("south"), tags("south")]
@@ -160,10 +171,10 @@ def test_each_user_counts_once_after_the_given_tick(ledger, world):
     world.clock.turn(100)
     query = due(CANDIDATE, since, since)
 
-    once, errors = ledger.cohort_outcomes(query), ledger.cohort_errors(query)
-    worth = ledger.worth_outcomes(query, KpiDefinition(name="purchase"))
-    segments = ledger.cohort_segments(query, CANDIDATE, [COLUMN])
-    every = ledger.cohort_outcomes(replace(query, users_since=None))
+    once, errors = ledger.query(query), cohort_errors(ledger, query)
+    worth = worth_outcomes(ledger, query, KpiDefinition(name="purchase"))
+    segments = cohort_segments(ledger, query, CANDIDATE, [COLUMN])
+    every = ledger.query(replace(query, users_since=None))
 
     assert (once.matured, once.labelled, once.wrong, once.users) == (5, 2, 2, 3)
     assert (errors.matured, errors.sums.total, errors.users) == (5, 4, 3)

@@ -2,6 +2,7 @@
 
 import pytest
 from sluice_ledger.records import Target
+from support.ledger.outcomes import arm_outcomes, paired_outcomes
 from support.ledger.pair_log import CANDIDATE, STABLE, count_class, paired, read_log
 from support.ledger.rows import answered, truth
 
@@ -49,7 +50,7 @@ def test_a_class_of_an_earlier_revision_counts_as_an_error(ledger, world):
     ledger.append_predictions([*paired("early"), *paired("late")])
     taken = ledger.take_labels([truth("late", "2")])
     assert (taken.new, taken.unpredicted) == (1, ("2",))
-    assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0).both_wrong == 2
+    assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0).both_wrong == 2
     assert [one.label for one in ledger.read_labelled("churn", STABLE, 0).answers] == ["2", "2"]
     assert read_log(ledger).labels == ("2", None, "2")
     world.clock.turn(80)
@@ -78,4 +79,4 @@ def test_a_new_class_is_stored_as_an_error_and_reported(ledger):
     ledger.append_predictions([answered("r", said="ok")])
     taken = ledger.take_labels([truth("r", "fault")])
     assert (taken.new, taken.unpredicted) == (1, ("fault",))
-    assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 1
+    assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 1

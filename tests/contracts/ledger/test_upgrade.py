@@ -9,17 +9,25 @@ import pytest
 from sluice_ledger.batch import digest_user, sha256_digest
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
 from sluice_ledger.records import (
     CohortOutcomes,
     KpiDefinition,
-    MaturityQuery,
-    PairQuery,
     Score,
     ScoreBins,
     ScoreDeciles,
 )
 from sluice_ledger.ticks import to_tick
 from support.ledger.audit import build_event, list_ids
+from support.ledger.outcomes import (
+    arm_outcomes,
+    binned_scores,
+    cohort_segments,
+    paired_errors,
+    paired_outcomes,
+    score_deciles,
+    worth_outcomes,
+)
 from support.ledger.pair_log import count_class, list_changes, paired, read_log
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
 from support.ledger.world import Hands, shared_postgres
@@ -75,8 +83,8 @@ def old(clock: Hands) -> str:
     return url
 
 
-def due(cursor: int = 0) -> MaturityQuery:
-    return MaturityQuery(
+def due(cursor: int = 0) -> CohortOutcomesQuery:
+    return CohortOutcomesQuery(
         deployment="churn", revision=CANDIDATE, maturity_seconds=2 * HOUR, cursor=cursor
     )
 
@@ -87,15 +95,15 @@ def counts(found: CohortOutcomes) -> tuple[int, int, int]:
 
 def test_predictions_from_before_the_upgrade_mature_after_it(old, clock):
     with PostgresLedger(old, clock=clock) as ledger:
-        assert counts(ledger.cohort_outcomes(due())) == (0, 0, 0)
+        assert counts(ledger.query(due())) == (0, 0, 0)
         ledger.append_labels([truth(f"r{minute}") for minute in range(60)])
         ledger.append_events([happened("late", "r1", 4.0)])
         clock.turn(1.5 * HOUR)
-        half = ledger.cohort_outcomes(due())
+        half = ledger.query(due())
     with PostgresLedger(old, clock=clock) as ledger:
         clock.turn(7 * HOUR)
-        rest = ledger.cohort_outcomes(due(half.cursor))
-        worth = ledger.worth_outcomes(due(), KpiDefinition(name="purchase"))
+        rest = ledger.query(due(half.cursor))
+        worth = worth_outcomes(ledger, due(), KpiDefinition(name="purchase"))
     assert (counts(half), counts(rest)) == ((30, 30, 15), (30, 30, 15))
     assert (worth.count, worth.total) == (60, 30 * 3 + 4)
     assert worth.squares == 29 * 9 + 49
@@ -108,7 +116,7 @@ def test_row_timestamps_are_clamped_to_the_clock(old, clock):
     with PostgresLedger(old, clock=clock) as ledger:
         ledger.append_labels([truth("r20"), truth("r40")])
         clock.turn(9 * HOUR)
-        assert counts(ledger.cohort_outcomes(due(-1))) == (60, 30, 15)
+        assert counts(ledger.query(due(-1))) == (60, 30, 15)
 
 
 def test_an_older_running_program_cannot_bypass_the_new_tables(old, clock):
@@ -148,9 +156,9 @@ def test_predictions_counted_before_version_3_have_no_score(old, clock):
         raw.execute("UPDATE arrival SET last = 211")
     with PostgresLedger(old, clock=clock) as ledger:
         ledger.append_predictions([answered(f"n{n}", said=str(n)) for n in range(10)])
-        found = ledger.score_deciles("churn", STABLE, Score.NUMBER)
-        counted = ledger.binned_scores(
-            "churn", STABLE, ScoreBins(score=Score.NUMBER, edges=(4.0,)), 211
+        found = score_deciles(ledger, "churn", STABLE, Score.NUMBER)
+        counted = binned_scores(
+            ledger, "churn", STABLE, ScoreBins(score=Score.NUMBER, edges=(4.0,)), 211
         )
     assert found == ScoreDeciles(edges=tuple(map(float, range(9))), scores=10, rest=60)
     assert (counted.counts, counted.rest) == ((5, 5), 0)
@@ -169,14 +177,14 @@ def test_a_version_3_database_opens_intact_and_its_labels_can_be_corrected(old, 
         for by, wrong in ((STABLE, 0), (CANDIDATE, 15)):
             raw.execute("INSERT INTO arm VALUES (%s, 210, 'churn', %s, 30, %s)", (day, by, wrong))
     with PostgresLedger(old, clock=clock) as ledger:
-        found = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        found = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
         assert (found.worse, found.same, found.better, found.both_wrong) == (15, 15, 0, 0)
         assert ledger.last_arrival() == 210
         taken = ledger.take_labels([truth("r0", "0", correction=True), truth("r1", "1.0")])
         assert (taken.corrected, taken.known) == (1, 1)
-        later = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        later = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
         assert (later.worse, later.same, later.better) == (14, 15, 1)
-        assert ledger.arm_outcomes("churn", CANDIDATE, 0).wrong == 14
+        assert arm_outcomes(ledger, "churn", CANDIDATE, 0).wrong == 14
 
 
 def test_a_version_4_database_opens_intact_and_sums_errors_from_then_on(old, clock):
@@ -190,10 +198,12 @@ def test_a_version_4_database_opens_intact_and_sums_errors_from_then_on(old, clo
             (day,),
         )
     with PostgresLedger(old, clock=clock) as ledger:
-        before = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        before = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
         ledger.append_labels([truth("r40", "0.5"), truth("r41", "3")])
-        query = PairQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=210)
-        found = ledger.paired_errors(query)
+        query = PairedOutcomesQuery(
+            deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=210
+        )
+        found = paired_errors(ledger, query)
     assert (before.worse, before.same) == (15, 15)
     assert (found.count, found.sums.stable.total, found.sums.candidate.total) == (2, 2.5, 2.5)
 
@@ -242,7 +252,7 @@ def test_an_upgraded_database_keeps_its_sums_and_counts_segments_and_users(old, 
     with PostgresLedger(old, clock=clock) as ledger:
         ledger.append_predictions([answered(name, CANDIDATE, **tagged) for name in ("n1", "n2")])
         clock.turn(3 * HOUR)
-        found = ledger.cohort_segments(replace(due(), users_since=0), CANDIDATE, ["town"])
+        found = cohort_segments(ledger, replace(due(), users_since=0), CANDIDATE, ["town"])
     assert (found.total.matured, found.columns["town"]["Ulm"].matured) == (61, 1)
     with psycopg.connect(old.replace("+psycopg", "")) as raw:
         assert len(storage) == 2
@@ -261,7 +271,7 @@ def test_existing_records_belong_to_the_namespace_that_the_monitor_last_recorded
     with PostgresLedger(old, clock=clock) as ledger:
         views = [ledger.in_namespace(one) for one in ("bank", "gone", "shop")]
         assert [one.take_labels([truth("r40")]).unanswered for one in views] == [1, 1, 0]
-        assert [one.arm_outcomes("churn", STABLE, 210).total for one in views] == [0, 0, 1]
+        assert [arm_outcomes(one, "churn", STABLE, 210).total for one in views] == [0, 0, 1]
 
 
 def test_a_version_8_database_keeps_its_records_and_gains_the_later_tables(old, clock):

@@ -19,6 +19,7 @@ from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus, supervise
 from support.eventually import eventually
 from support.kafka.broker import Record
+from support.ledger.outcomes import arm_outcomes, kpi_outcomes
 from support.ledger.rows import answered
 
 
@@ -122,7 +123,7 @@ def test_labels_wait_for_the_ledger_and_bad_ones_are_rejected_once(world, broker
     rejected = sorted((one["offset"], one["code"]) for one in broker.read_json(topics["rejected"]))
     codes = ["NotJson", "Tombstone", "InvalidRecord", "ConflictingRecord"]
     assert rejected == list(enumerate(codes, 2))
-    found = world.ledger.arm_outcomes("churn", "churn-a", 0)
+    found = arm_outcomes(world.ledger, "churn", "churn-a", 0)
     assert (found.total, found.wrong) == (3, 1)
 
 
@@ -134,7 +135,7 @@ def test_a_bad_event_is_reported_in_the_status_without_a_rejected_topic(world, b
     with world.run("events", events=topic) as (status, _):
         eventually(lambda: status.report.code == "RecordsSkipped")
     assert "offset 0 of partition 0 (InvalidRecord)" in status.report.message
-    assert world.ledger.kpi_outcomes("churn", "churn-a", "purchase", 0).total == 5
+    assert kpi_outcomes(world.ledger, "churn", "churn-a", "purchase", 0).total == 5
 
 
 def test_each_prediction_is_published_once_across_failures_replicas_and_lost_offsets(world, broker):

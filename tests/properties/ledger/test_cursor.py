@@ -11,6 +11,7 @@ from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.conditions import count_if
+from support.ledger.outcomes import arm_outcomes, paired_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger, new_database
 
@@ -62,13 +63,13 @@ def replayed(history: list[Prediction | Label | str], open_: Callable[[], FullLe
         elif isinstance(event, Label):
             ledger.append_labels([event])
         else:
-            seen = ledger.paired_outcomes("churn", STABLE, CANDIDATE, cursor)
+            seen = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, cursor)
             totals = [totals[0] + seen.worse, totals[1] + seen.same, totals[2] + seen.better]
-            arm = ledger.arm_outcomes("churn", CANDIDATE, arm_cursor)
+            arm = arm_outcomes(ledger, "churn", CANDIDATE, arm_cursor)
             answers = [answers[0] + arm.total, answers[1] + arm.wrong]
             cursor, arm_cursor, waiting = seen.cursor, arm.cursor, seen.unlabelled
-    whole = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
-    whole_arm = ledger.arm_outcomes("churn", CANDIDATE, 0)
+    whole = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
+    whole_arm = arm_outcomes(ledger, "churn", CANDIDATE, 0)
     ledger.close()
 
     count_if("labelled", any(totals))

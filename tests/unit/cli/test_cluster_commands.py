@@ -66,6 +66,7 @@ from support.features.projects import write_package, write_project
 from support.kube.forwarding_api import ADMIN, EXPIRED, build_pod, forwarding_api
 from support.kubeflow.double import kubeflow_double
 from support.ledger.audit import build_event
+from support.ledger.outcomes import arm_outcomes, kpi_outcomes
 from support.ledger.review_rows import enqueue, review_row
 from support.ledger.rows import answered
 from support.ledger.service import service, token_of
@@ -204,8 +205,8 @@ def test_labels_and_events_reach_the_ledger_and_leave_nothing_behind(cluster, le
     ledger.append_predictions([answered(one, "churn-1") for one in "ab"])
     assert find_numbers(succeed(cluster, "ledger label labels.csv -n shop").stdout) == [2]
     succeed(cluster, "ledger event events.csv -n shop")
-    assert ledger.arm_outcomes("churn", "churn-1", 0).wrong == 1
-    assert ledger.kpi_outcomes("churn", "churn-1", "purchase", 0).total == 2.5
+    assert arm_outcomes(ledger, "churn", "churn-1", 0).wrong == 1
+    assert kpi_outcomes(ledger, "churn", "churn-1", "purchase", 0).total == 2.5
     assert (dict(os.environ), (tmp_path / ".sluice").exists()) == (variables, False)
     (tmp_path / "labels.csv").write_text("request_id,label\na,1\n")
     corrected = succeed(cluster, "ledger label labels.csv --correct -n shop")
@@ -392,7 +393,7 @@ def test_labels_go_to_the_namespace_unless_it_only_hosts_the_ledger(cluster, led
     cluster.api.add([{**kind, "metadata": {"name": "twin"}}], NAMESPACE)
     (tmp_path / "labels.csv").write_text("request_id,label\nsame,0\n")
     succeed(cluster, "ledger label labels.csv -n shop")
-    counts = [one.arm_outcomes("twin", "churn-a", 0) for one in (bank, shop)]
+    counts = [arm_outcomes(one, "twin", "churn-a", 0) for one in (bank, shop)]
     assert [(one.total, one.wrong) for one in counts] == [(1, 0), (1, 1)]
 
 

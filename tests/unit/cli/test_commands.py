@@ -10,6 +10,7 @@ from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, assert_error, assert_line
+from support.ledger.outcomes import arm_outcomes, kpi_outcomes
 from support.ledger.rows import answered
 from support.messages import assert_message
 from support.models.packages import loan_package
@@ -85,7 +86,7 @@ def test_labels_are_stored_only_once(tmp_path):
     (tmp_path / "labels.csv").write_text("request_id,label\na,1\n")
     assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 1)
     assert_message(sluice(tmp_path, "ledger", "label", "labels.csv").stdout, 0)
-    assert ledger.arm_outcomes("churn", "churn-1", 0).wrong == 0
+    assert arm_outcomes(ledger, "churn", "churn-1", 0).wrong == 0
 
 
 def test_events_are_stored_only_once(tmp_path):
@@ -94,7 +95,7 @@ def test_events_are_stored_only_once(tmp_path):
     (tmp_path / "events.csv").write_text("event_id,request_id,name,value\ne,a,purchase,2.5\n")
     assert_message(sluice(tmp_path, "ledger", "event", "events.csv").stdout, 1)
     assert_message(sluice(tmp_path, "ledger", "event", "events.csv").stdout, 0)
-    assert ledger.kpi_outcomes("churn", "churn-1", "purchase", 0).total == 2.5
+    assert kpi_outcomes(ledger, "churn", "churn-1", "purchase", 0).total == 2.5
 
 
 def test_an_event_with_a_non_numeric_value_rejects_its_whole_file(tmp_path):

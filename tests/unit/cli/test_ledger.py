@@ -13,9 +13,11 @@ from sluice_cli import options as shared
 from sluice_cli.commands.ledger import app
 from sluice_cli.output import print_text
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.records import PairQuery, Target
+from sluice_ledger.queries import PairedOutcomesQuery
+from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.printed import find_numbers
+from support.ledger.outcomes import arm_outcomes, paired_errors
 from support.ledger.rows import answered
 from support.messages import assert_message, raises
 from typer.testing import CliRunner
@@ -54,7 +56,7 @@ def assert_summary(said: str, *counts: int) -> None:
 
 
 def wrong(ledger: SqliteLedger) -> tuple[int, int]:
-    found = ledger.arm_outcomes("churn", "churn-a", 0)
+    found = arm_outcomes(ledger, "churn", "churn-a", 0)
     return found.wrong, found.total
 
 
@@ -96,8 +98,10 @@ def test_ambiguous_separators_follow_the_other_numbers_of_the_file(tmp_path, lab
         for by in ("churn-a", "churn-b"):
             ledger.append_predictions([answered(f"r{number}", by, "0") for number in range(3)])
         say(tmp_path, "request_id;label\n" + "\n".join(lines) + "\n")
-        pairs = PairQuery(deployment="churn", stable="churn-a", candidate="churn-b", cursor=0)
-        assert ledger.paired_errors(pairs).sums.stable.total == pytest.approx(total)
+        pairs = PairedOutcomesQuery(
+            deployment="churn", stable="churn-a", candidate="churn-b", cursor=0
+        )
+        assert paired_errors(ledger, pairs).sums.stable.total == pytest.approx(total)
 
 
 def test_labels_that_match_no_prediction_warn_with_an_example_id(ledger, tmp_path):

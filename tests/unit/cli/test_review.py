@@ -15,6 +15,7 @@ from sluice_ledger.url import open_ledger, sqlite_url
 from support.cli.command_line import sluice
 from support.cli.printed import assert_error, assert_line, find_numbers
 from support.file_size_limit import limit_file_size
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.review_rows import IDS, INPUTS, enqueue, fill, read_labels, review_row
 from support.ledger.rollout_reviews import predict, request
 from support.ledger.rows import truth
@@ -69,7 +70,7 @@ def test_labels_are_imported_from_a_spreadsheet_and_count_for_gates(ledger, revi
     assert_message(done.stderr)
     assert_message(review("import", "q.csv").stdout, 0)
     assert read_labels(ledger) == {IDS[0]: ("1", "ann"), IDS[1]: ("0", "bo")}
-    counted = ledger.arm_outcomes("loans", "loans-1", 0)
+    counted = arm_outcomes(ledger, "loans", "loans-1", 0)
     assert (counted.total, counted.wrong) == (2, 1)
     assert "ann" in review("list", "loans", "--labelled").stdout
 

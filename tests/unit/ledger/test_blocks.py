@@ -8,12 +8,24 @@ from functools import partial
 import pytest
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.errors import RefusedError, StoreError
-from sluice_ledger.records import KpiDefinition, KpiEvent, MaturityQuery, Score, ScoreBins, Target
+from sluice_ledger.queries import CohortOutcomesQuery
+from sluice_ledger.records import KpiDefinition, KpiEvent, Score, ScoreBins, Target
 from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite import predictions, snapshot
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.ticks import to_tick
+from support.ledger.outcomes import (
+    arm_outcomes,
+    binned_scores,
+    cohort_errors,
+    kpi_outcomes,
+    paired_outcomes,
+    paired_predictions,
+    predicted_classes,
+    score_deciles,
+    worth_outcomes,
+)
 from support.ledger.rows import answered, truth
 from support.messages import raises
 
@@ -48,24 +60,26 @@ def draw_block(rng):
 def ask_everything(ledger, cursor, tick):
     answers = [ledger.conflicts(), ledger.last_arrival()]
     for revision in "ab":
-        due = MaturityQuery(deployment="churn", revision=revision, maturity_seconds=20, cursor=tick)
+        due = CohortOutcomesQuery(
+            deployment="churn", revision=revision, maturity_seconds=20, cursor=tick
+        )
         answers += [
-            ledger.arm_outcomes("churn", revision, cursor),
-            ledger.kpi_outcomes("churn", revision, "purchase", cursor),
-            ledger.predicted_classes("churn", revision, cursor),
-            ledger.cohort_outcomes(due),
-            ledger.cohort_errors(due),
-            ledger.worth_outcomes(due, KpiDefinition(name="purchase", lowest=0.5, highest=9)),
+            arm_outcomes(ledger, "churn", revision, cursor),
+            kpi_outcomes(ledger, "churn", revision, "purchase", cursor),
+            predicted_classes(ledger, "churn", revision, cursor),
+            ledger.query(due),
+            cohort_errors(ledger, due),
+            worth_outcomes(ledger, due, KpiDefinition(name="purchase", lowest=0.5, highest=9)),
             ledger.read_labelled("churn", revision, cursor),
         ]
         for score in Score:
             bins = ScoreBins(score=score, edges=(0.3, 0.6))
             answers += [
-                ledger.score_deciles("churn", revision, score),
-                ledger.binned_scores("churn", revision, bins, cursor),
+                score_deciles(ledger, "churn", revision, score),
+                binned_scores(ledger, "churn", revision, bins, cursor),
             ]
     pair = ("churn", "a", "b", cursor)
-    return [*answers, ledger.paired_outcomes(*pair), ledger.paired_predictions(*pair)]
+    return [*answers, paired_outcomes(ledger, *pair), paired_predictions(ledger, *pair)]
 
 
 def fill(path, seed, append):
@@ -137,7 +151,7 @@ def test_a_label_unpacks_only_the_block_of_its_row_without_loss(tmp_path, row):
     with SqliteLedger(tmp_path / "db") as ledger:
         ledger.append_blocks([block("large", 1000, confidences=confidences)])
         assert ledger.take_labels([truth("large", "0", row=row)]).unanswered == 0
-        assert ledger.arm_outcomes("churn", "a", 0).wrong == 1
+        assert arm_outcomes(ledger, "churn", "a", 0).wrong == 1
     first = row - row % 256
     unpacked = select(tmp_path / "db", "SELECT row, confidence FROM prediction ORDER BY row")
     assert unpacked == list(enumerate(confidences))[first : first + 256]
@@ -146,7 +160,7 @@ def test_a_label_unpacks_only_the_block_of_its_row_without_loss(tmp_path, row):
 def test_a_segment_that_is_shipped_twice_counts_once(tmp_path):
     with SqliteLedger(tmp_path / "db") as ledger:
         assert [ledger.append_blocks([block("large", 5000)]) for _ in range(2)] == [5000, 0]
-        assert ledger.predicted_classes("churn", "a", 0).counts == (("1", 5000),)
+        assert predicted_classes(ledger, "churn", "a", 0).counts == (("1", 5000),)
 
 
 @pytest.mark.parametrize("sizes", [[50] * 200, [20_000]], ids=["rows", "packed"])

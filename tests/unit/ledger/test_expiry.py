@@ -9,6 +9,7 @@ from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite import expiry
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import Home
+from support.ledger.outcomes import paired_outcomes
 from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.rows import answered, happened, queued, truth
 
@@ -27,7 +28,7 @@ def test_expiry_deletes_old_records_and_keeps_what_is_still_needed(tmp_path):
         now[0] += 8 * DAY
         ledger.append_predictions([answered("new", "a")])
         ledger.append_labels([truth("late")])
-        counts = ledger.paired_outcomes("churn", "a", "b", 0)
+        counts = paired_outcomes(ledger, "churn", "a", "b", 0)
 
         planned = ledger.expire(WEEK, dry_run=True)
 
@@ -35,7 +36,7 @@ def test_expiry_deletes_old_records_and_keeps_what_is_still_needed(tmp_path):
         assert (ledger.expire(WEEK), ledger.expire(WEEK)) == (planned, {})
         left = ledger.read_predictions("churn", 0).predictions
         assert [one.request_id for one in left] == ["new"]
-        assert ledger.paired_outcomes("churn", "a", "b", 0) == counts
+        assert paired_outcomes(ledger, "churn", "a", "b", 0) == counts
         assert ledger.erase_subjects(["user-old", "user-reviewed", "user-late"]).found == (1, 2)
     with closing(sqlite3.connect(file)) as connection:
         assert connection.execute("SELECT COUNT(*) FROM visit").fetchone() == (0,)

@@ -15,6 +15,7 @@ from sluice_ledger.spool import Spool, claim_segment
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
 from support.eventually import eventually
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered, truth
 from support.ledger.world import new_database, postgres_size
 from support.messages import assert_message
@@ -32,7 +33,7 @@ def world(tmp_path):
 
 def arrived(place: Path) -> int:
     with SqliteLedger(place) as ledger:
-        return ledger.arm_outcomes("churn", "churn-a", 0).cursor
+        return arm_outcomes(ledger, "churn", "churn-a", 0).cursor
 
 
 def test_predictions_reach_the_ledger_while_the_writer_continues(world):

@@ -12,16 +12,22 @@ import pytest
 from sluice_ledger.batch import digest_user
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import StoreError
+from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
 from sluice_ledger.records import (
     CohortOutcomes,
     Conflicts,
-    MaturityQuery,
     PairedOutcomes,
-    PairQuery,
 )
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.audit import build_event, list_ids
+from support.ledger.outcomes import (
+    arm_outcomes,
+    kpi_outcomes,
+    paired_outcomes,
+    paired_segments,
+    predicted_classes,
+)
 from support.ledger.pair_log import list_changes, paired, read_log
 from support.ledger.queries import build_queries
 from support.ledger.rows import answered, happened, queued, served, summarized, truth
@@ -59,8 +65,8 @@ def old(tmp_path: Path) -> Path:
     return path
 
 
-def due(cursor: int = 0) -> MaturityQuery:
-    return MaturityQuery(
+def due(cursor: int = 0) -> CohortOutcomesQuery:
+    return CohortOutcomesQuery(
         deployment="churn", revision=CANDIDATE, maturity_seconds=2 * HOUR, cursor=cursor
     )
 
@@ -72,16 +78,16 @@ def counts(found: CohortOutcomes) -> tuple[int, int, int]:
 def test_earlier_labels_count_for_every_deployment(old):
     with SqliteLedger(old, lambda: BEGIN + HOUR) as ledger:
         ledger.append_predictions([answered("r1", "other-a", deployment="other")])
-        assert ledger.arm_outcomes("other", "other-a", 0).total == 1
+        assert arm_outcomes(ledger, "other", "other-a", 0).total == 1
         assert ledger.take_labels([truth("r1")]).known == 1
 
 
 def test_pairs_continue_from_the_previous_cursor(old):
     with SqliteLedger(old, lambda: BEGIN + HOUR) as ledger:
-        assert ledger.paired_outcomes("churn", STABLE, CANDIDATE, 150) == PairedOutcomes(
+        assert paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 150) == PairedOutcomes(
             worse=0, same=0, better=0, unlabelled=30, cursor=150
         )
-        whole = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        whole = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
         assert (whole.worse, whole.same, whole.better) == (15, 15, 0)
         assert ledger.append_predictions([answered("r1", STABLE), answered("new", STABLE)]) == 1
         assert ledger.last_arrival() == 151
@@ -91,12 +97,12 @@ def test_pairs_continue_from_the_previous_cursor(old):
 def test_predictions_from_before_the_upgrade_mature_after_it(old):
     now = [BEGIN + HOUR]
     with SqliteLedger(old, lambda: now[0]) as ledger:
-        assert counts(ledger.cohort_outcomes(due())) == (0, 0, 0)
+        assert counts(ledger.query(due())) == (0, 0, 0)
         ledger.append_labels([truth(f"r{minute}") for minute in range(30, 60)])
         now[0] = BEGIN + 2.5 * HOUR
-        half = ledger.cohort_outcomes(due())
+        half = ledger.query(due())
         now[0] = BEGIN + 9 * HOUR
-        rest = ledger.cohort_outcomes(due(half.cursor))
+        rest = ledger.query(due(half.cursor))
     assert counts(half) == (30, 30, 15)
     assert counts(rest) == (30, 30, 15)
 
@@ -108,13 +114,13 @@ def test_row_timestamps_are_never_ahead_of_the_clock(old):
     now = [BEGIN + HOUR]
     with SqliteLedger(old, lambda: now[0]) as ledger:
         now[0] = BEGIN + 9 * HOUR
-        assert counts(ledger.cohort_outcomes(due())) == (60, 30, 15)
+        assert counts(ledger.query(due())) == (60, 30, 15)
 
 
 def test_events_join_predictions_from_before_the_upgrade(old):
     with SqliteLedger(old, lambda: BEGIN + HOUR) as ledger:
         ledger.append_events([happened("e", "r1", 2.0)])
-        assert ledger.kpi_outcomes("churn", STABLE, "purchase", 0).total == 2.0
+        assert kpi_outcomes(ledger, "churn", STABLE, "purchase", 0).total == 2.0
 
 
 def test_an_older_program_cannot_bypass_the_new_tables(old):
@@ -163,19 +169,19 @@ def test_a_version_2_file_opens_intact_and_stays_usable(second):
             12,
             Conflicts(predictions=0, labels=1),
         )
-        assert ledger.kpi_outcomes("churn", STABLE, "purchase", 0).total == 2.0
-        found = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 12)
+        assert kpi_outcomes(ledger, "churn", STABLE, "purchase", 0).total == 2.0
+        found = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 12)
         assert (found.worse, found.same, found.better, found.unlabelled) == (0, 0, 0, 1)
         ledger.append_labels([truth("r3"), truth("r0", "0", correction=True)])
-        whole = ledger.paired_outcomes("churn", STABLE, CANDIDATE, 0)
+        whole = paired_outcomes(ledger, "churn", STABLE, CANDIDATE, 0)
         assert (whole.worse, whole.same, whole.better, whole.unlabelled) == (1, 2, 1, 0)
-        assert counts(ledger.cohort_outcomes(due())) == (0, 0, 0)
+        assert counts(ledger.query(due())) == (0, 0, 0)
 
 
 def test_labels_of_version_2_are_read_as_they_were_meant(second):
     """With exact string comparison, `1.0` and `yes` matched no prediction."""
     with SqliteLedger(second, lambda: BEGIN + HOUR) as ledger:
-        assert ledger.arm_outcomes("churn", STABLE, 0).wrong == 0
+        assert arm_outcomes(ledger, "churn", STABLE, 0).wrong == 0
 
 
 @pytest.fixture
@@ -202,12 +208,12 @@ def fifth(fourth: Path) -> Path:
 
 @pytest.mark.parametrize("file", ["second", "fifth"])
 def test_tagged_predictions_pair_with_the_rows_of_an_earlier_version(request, file):
-    query = PairQuery(deployment="churn", stable=STABLE, candidate="c", cursor=0)
+    query = PairedOutcomesQuery(deployment="churn", stable=STABLE, candidate="c", cursor=0)
     with SqliteLedger(request.getfixturevalue(file)) as ledger:
         tags = {"c/town": "Ulm"}
         ledger.append_predictions([answered(one, "c", "0", segments=tags) for one in ("r0", "r3")])
-        found = ledger.paired_segments(query, ["town"]).columns["town"]["Ulm"]
-        earlier = ledger.paired_segments(replace(query, candidate=CANDIDATE), ["town"])
+        found = paired_segments(ledger, query, ["town"]).columns["town"]["Ulm"]
+        earlier = paired_segments(ledger, replace(query, candidate=CANDIDATE), ["town"])
     assert (found.worse, found.unlabelled) == (1, 1)
     assert (earlier.total.labelled, earlier.columns) == (3, {"town": {}})
 
@@ -224,7 +230,7 @@ def test_packed_predictions_count_alongside_the_rows_of_an_earlier_version(reque
     )
     with SqliteLedger(path) as ledger:
         ledger.append_blocks([large])
-        assert ledger.predicted_classes("churn", STABLE, 0).counts == (("1", before + 300),)
+        assert predicted_classes(ledger, "churn", STABLE, 0).counts == (("1", before + 300),)
     assert before
 
 
@@ -276,7 +282,7 @@ def test_every_query_returns_the_same_result_after_the_upgrade(tmp_path, version
     saved = restore_dump(tmp_path / "db", version)
     with SqliteLedger(tmp_path / "db", lambda: BEGIN + HOUR) as ledger:
         if version > 2:
-            assert ledger.in_namespace("bank").arm_outcomes("churn", "churn-a", 0).total == 0
+            assert arm_outcomes(ledger.in_namespace("bank"), "churn", "churn-a", 0).total == 0
         for (arguments, results), namespace in product(saved, ("", "shop")):
             view = ledger.in_namespace(namespace)
             found = {one.path: asdict(view.query(one)) for one in build_queries(**arguments)}

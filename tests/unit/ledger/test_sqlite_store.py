@@ -10,6 +10,7 @@ from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.records import PairedOutcomes
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger, sqlite_url
+from support.ledger.outcomes import paired_outcomes
 from support.ledger.rows import answered
 from support.messages import assert_message, raises
 
@@ -17,7 +18,7 @@ STABLE, CANDIDATE = "churn-a", "churn-b"
 
 
 def pairs(ledger: SqliteLedger, cursor: int = 0) -> PairedOutcomes:
-    return ledger.paired_outcomes("churn", STABLE, CANDIDATE, cursor)
+    return paired_outcomes(ledger, "churn", STABLE, CANDIDATE, cursor)
 
 
 def pair(request: str, stable: str, candidate: str) -> tuple:
@@ -100,6 +101,7 @@ def test_a_full_disk_loses_nothing_and_writes_resume_when_there_is_space(tmp_pat
         from support.ledger.rows import answered
         from sluice_ledger.errors import StoreError
         from sluice_ledger.sqlite.store import SqliteLedger
+        from support.ledger.outcomes import arm_outcomes
         ledger = SqliteLedger(Path(sys.argv[1]))
         ledger.append_predictions([answered("before")])
         size = 40_000 + Path(sys.argv[1] + "-wal").stat().st_size
@@ -109,7 +111,7 @@ def test_a_full_disk_loses_nothing_and_writes_resume_when_there_is_space(tmp_pat
             ledger.append_predictions(rows)
         except StoreError as refused:
             print(refused)
-        print(ledger.arm_outcomes("churn", "churn-a", 0).cursor)
+        print(arm_outcomes(ledger, "churn", "churn-a", 0).cursor)
         resource.setrlimit(resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
         print(ledger.append_predictions(rows))
     """

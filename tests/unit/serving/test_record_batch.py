@@ -17,6 +17,7 @@ from sluice_serving.record_batch import BatchScorer, RecordBatch
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.served_model import ServedModel
 from sluice_serving.stream_rows import StreamRows
+from support.ledger.outcomes import predicted_classes
 from support.models.packages import loan_model, loan_package
 from support.models.view_packages import DEBTS, debt_package
 
@@ -191,7 +192,7 @@ def test_monitor_counts_each_record_but_no_request_is_counted(fragile, tmp_path)
 
     with closing(open_ledger(url)) as ledger:
         bodies = ledger.read_summaries("loans", "loans-9", 0).bodies
-        assert ledger.predicted_classes("loans", "loans-9", 0).counts == ()
+        assert predicted_classes(ledger, "loans", "loans-9", 0).counts == ()
     summaries = [Summary.model_validate_json(body) for body in bodies]
     assert sum(one.rows for one in summaries) == 5
     assert sum(one.refused for one in summaries) == 1

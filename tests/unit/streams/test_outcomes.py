@@ -12,6 +12,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_streams.ledger.outcomes import EVENTS, LABELS, parse_outcomes
 from sluice_streams.ledger.submit import submit_outcomes
 from sluice_topics.formats import Decoder
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered
 
 LABEL = {"request_id": "r", "label": "1"}
@@ -108,7 +109,7 @@ def test_every_rejection_is_found_although_the_service_lists_only_the_first(ledg
         *((0, one, "InvalidLabel") for one in ids),
         *((2, one, "ConflictingRecord") for one in ids),
     ]
-    assert ledger.arm_outcomes("churn", "churn-a", 0).wrong == len(ids)
+    assert arm_outcomes(ledger, "churn", "churn-a", 0).wrong == len(ids)
 
 
 def test_a_conflict_is_attributed_to_one_of_several_events_of_a_request(ledger):

@@ -30,6 +30,7 @@ from rich.console import Console
 from rich.table import Table
 from sluice_ledger.errors import StoreError
 from sluice_ledger.postgres.store import PostgresLedger, utc_today
+from sluice_ledger.queries import PairedOutcomesQuery
 from sluice_ledger.records import Prediction
 
 HERE = Path(__file__).resolve().parent
@@ -95,7 +96,14 @@ class Reader:
         begun = time.monotonic()
         try:
             with self.service.address.ledger() as ledger:
-                seen = ledger.paired_outcomes(DEPLOYMENT, STABLE, CANDIDATE, self.cursor)
+                seen = ledger.query(
+                    PairedOutcomesQuery(
+                        deployment=DEPLOYMENT,
+                        stable=STABLE,
+                        candidate=CANDIDATE,
+                        cursor=self.cursor,
+                    )
+                )
         except StoreError:
             self.failures += 1
             return

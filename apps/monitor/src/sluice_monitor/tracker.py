@@ -7,7 +7,8 @@ from sluice_core.api.monitor import MonitoredKpi
 from sluice_core.api.server import Server
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, name_shadow_revision
-from sluice_ledger.records import KpiDefinition, MaturityQuery, WorthOutcomes
+from sluice_ledger.queries import WorthOutcomesQuery
+from sluice_ledger.records import WorthOutcomes
 from sluice_package.review_policy import ReviewPolicy
 
 from sluice_monitor.assessment import Assessment
@@ -87,13 +88,16 @@ class Tracker:
             state.kpi_cursors[kpi.name] = served.cursor, batched.cursor
 
     def _read_worth(self, kpi: MonitoredKpi, revision: str, cursor: int) -> WorthOutcomes:
-        seconds = kpi.maturity.total_seconds()
-        return self._ledger.worth_outcomes(
-            MaturityQuery(
-                deployment=self._name, revision=revision, maturity_seconds=seconds, cursor=cursor
-            ),
-            KpiDefinition(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest),
+        query = WorthOutcomesQuery(
+            deployment=self._name,
+            revision=revision,
+            maturity_seconds=kpi.maturity.total_seconds(),
+            cursor=cursor,
+            name=kpi.name,
+            lowest=kpi.lowest,
+            highest=kpi.highest,
         )
+        return self._ledger.query(query)
 
 
 def build_state_key(deployment: Deployment) -> DocumentKey:

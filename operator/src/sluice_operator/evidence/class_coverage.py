@@ -9,7 +9,7 @@ from itertools import compress
 from math import sqrt
 
 from sluice_ledger.interface import Ledger
-from sluice_ledger.queries import PairLogQuery
+from sluice_ledger.queries import PairLogQuery, PredictedClassesQuery
 
 MIN_MISSING, MIN_DEVIATIONS = 5, 5
 MAX_REQUESTS_PER_ROW = 200
@@ -34,7 +34,11 @@ class ClassCoverage:
 
     def find_gap(self, ledger: Ledger, requests: int = 0) -> str:
         """Read the new rows, and describe a class with far fewer pairs than the others, if any."""
-        new = ledger.predicted_classes(self.start.deployment, self.start.stable, self._cursor)
+        new = ledger.query(
+            PredictedClassesQuery(
+                deployment=self.start.deployment, revision=self.start.stable, cursor=self._cursor
+            )
+        )
         self._rows.update(dict(new.counts))
         self._cursor, has_more = new.cursor, True
         while has_more:

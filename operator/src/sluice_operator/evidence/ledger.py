@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from datetime import timedelta
+from functools import partial
 from itertools import pairwise
 from typing import ClassVar, NamedTuple
 
@@ -30,16 +31,23 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.feedback import FeedbackOutcomes
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey
-from sluice_ledger.queries import FeedbackQuery, SkewOutcomesQuery
+from sluice_ledger.queries import (
+    ArmOutcomesQuery,
+    BinnedScoresQuery,
+    CohortOutcomesQuery,
+    FeedbackQuery,
+    PairedOutcomesQuery,
+    PairedPredictionsQuery,
+    PredictedClassesQuery,
+    ScoreDecilesQuery,
+    SkewOutcomesQuery,
+    WorthOutcomesQuery,
+)
 from sluice_ledger.records import (
     BinnedScores,
     ErrorSums,
-    KpiDefinition,
-    MaturityQuery,
-    PairQuery,
     PredictedClasses,
     Score,
-    ScoreBins,
     ScoreDeciles,
     WorthOutcomes,
 )
@@ -106,17 +114,16 @@ def count_paired_accuracy(ledger: Ledger, name: str, question: GateQuery) -> Win
     return Window(gate=question.gate, cursor=str(found.cursor), pairs=pairs, segments=segments)
 
 
-def _pair_query(ledger: Ledger, name: str, question: GateQuery) -> PairQuery:
+def _pair_query(ledger: Ledger, name: str, question: GateQuery) -> PairedOutcomesQuery:
     (cursor,) = _parse_arrivals(ledger, question.cursor, 1)
-    return PairQuery(
+    return PairedOutcomesQuery(
         deployment=name, stable=question.stable, candidate=question.candidate, cursor=cursor
     )
 
 
 def count_paired_predictions(ledger: Ledger, name: str, question: GateQuery) -> Window:
     """Count pairs by whether both revisions agreed, without waiting for labels."""
-    (cursor,) = _parse_arrivals(ledger, question.cursor, 1)
-    found = ledger.paired_predictions(name, question.stable, question.candidate, cursor)
+    found = ledger.query(PairedPredictionsQuery(**asdict(_pair_query(ledger, name, question))))
     pairs = Pairs(worse=found.different, same=found.same, better=0)
     return Window(gate=question.gate, cursor=str(found.cursor), pairs=pairs)
 
@@ -124,8 +131,9 @@ def count_paired_predictions(ledger: Ledger, name: str, question: GateQuery) -> 
 def count_accuracy(ledger: Ledger, name: str, question: GateQuery) -> Window:
     """Count each revision's labelled predictions as their labels arrive."""
     starts = _parse_arrivals(ledger, question.cursor, 2)
-    stable = ledger.arm_outcomes(name, question.stable, starts[0])
-    candidate = ledger.arm_outcomes(name, question.candidate, starts[1])
+    outcomes = partial(ArmOutcomesQuery, deployment=name)
+    stable = ledger.query(outcomes(revision=question.stable, cursor=starts[0]))
+    candidate = ledger.query(outcomes(revision=question.candidate, cursor=starts[1]))
     return Window(
         gate=question.gate,
         cursor=f"{stable.cursor},{candidate.cursor}",
@@ -215,8 +223,12 @@ def count_when_labelled(ledger: Ledger, name: str, question: GateQuery) -> Windo
     counted, arrival, waiting, tried, users = cursor
     if tried == present:
         return replace(empty, cursor=question.cursor)
-    new = ledger.arm_outcomes(
-        name, question.candidate, _known_arrival(arrival, ledger.last_arrival())
+    new = ledger.query(
+        ArmOutcomesQuery(
+            deployment=name,
+            revision=question.candidate,
+            cursor=_known_arrival(arrival, ledger.last_arrival()),
+        )
     )
     waiting += new.total
     if waiting:  # without labels, the cohort would be scanned in vain
@@ -358,9 +370,9 @@ def sum_business_kpi(ledger: Ledger, name: str, question: GateQuery) -> Window:
             f"gate {question.gate} has no business metric; set kpi.name", code="MissingKpi"
         )
     kpi = question.kpi
-    figure = KpiDefinition(name=kpi.name, lowest=kpi.lowest, highest=kpi.highest)
+    figure = partial(WorthOutcomesQuery, name=kpi.name, lowest=kpi.lowest, highest=kpi.highest)
     queries = _maturity_queries(ledger, name, question)
-    stable, candidate = (ledger.worth_outcomes(due, figure) for due in queries)
+    stable, candidate = (ledger.query(figure(**asdict(due))) for due in queries)
     return Window(
         gate=question.gate,
         cursor=f"{stable.cursor},{candidate.cursor},{queries[0].users_since}",
@@ -401,7 +413,7 @@ def _count_matured(
 
 def _maturity_queries(
     ledger: Ledger, name: str, question: GateQuery
-) -> tuple[MaturityQuery, MaturityQuery]:
+) -> tuple[CohortOutcomesQuery, CohortOutcomesQuery]:
     """Return the queries for the mature predictions of stable and of the candidate.
 
     Raises:
@@ -421,7 +433,7 @@ def _maturity_queries(
     if question.only_copies:
         since = (since[0], present + LAST_COPIES_TICKS, present + LAST_COPIES_TICKS)
     stable, candidate = (
-        MaturityQuery(
+        CohortOutcomesQuery(
             deployment=name,
             revision=revision,
             maturity_seconds=seconds,
@@ -476,14 +488,15 @@ def _parse_numbers(cursor: str, count: int) -> tuple[int, ...]:
 def count_classes(ledger: Ledger, name: str, question: GateQuery) -> Window:
     """Count how often each class was predicted."""
     since = _PredictionCursor.parse(ledger, question, str)
+    predicted = partial(PredictedClassesQuery, deployment=name)
     if not since.categories:
-        found = ledger.predicted_classes(name, question.stable, 0)
+        found = ledger.query(predicted(revision=question.stable, cursor=0))
         since = replace(since, categories=_most_common_classes(found))
     if not since.categories:
         return _empty_window(question, since)
     classes = tuple(map(str, since.categories))
-    stable = ledger.predicted_classes(name, question.stable, since.stable)
-    candidate = ledger.predicted_classes(name, question.candidate, since.candidate)
+    stable = ledger.query(predicted(revision=question.stable, cursor=since.stable))
+    candidate = ledger.query(predicted(revision=question.candidate, cursor=since.candidate))
     # a mapping from an earlier rollout, whose new names are now stable's, no longer applies
     renamed = {} if {new for new, _ in question.classes} <= {*classes} else dict(question.classes)
     columns = (_class_column(stable, classes, {}), _class_column(candidate, classes, renamed))
@@ -500,16 +513,19 @@ def count_scores(ledger: Ledger, name: str, question: GateQuery) -> Window:
     score = SCORES[question.answer]
     since = _PredictionCursor.parse(ledger, question, float)
     if not since.categories:
-        found = ledger.score_deciles(name, question.stable, score)
+        found = ledger.query(
+            ScoreDecilesQuery(deployment=name, revision=question.stable, score=score)
+        )
         since = replace(since, categories=_choose_edges(found, question))
     if not since.categories:
         return _empty_window(question, since)
-    bins = ScoreBins(score=score, edges=tuple(map(float, since.categories)))
-    stable = ledger.binned_scores(name, question.stable, bins, since.stable)
-    candidate = ledger.binned_scores(name, question.candidate, bins, since.candidate)
+    edges = tuple(map(float, since.categories))
+    binned = partial(BinnedScoresQuery, deployment=name, score=score, edges=edges)
+    stable = ledger.query(binned(revision=question.stable, cursor=since.stable))
+    candidate = ledger.query(binned(revision=question.candidate, cursor=since.candidate))
     columns = (_bin_column(stable), _bin_column(candidate))
     later = replace(since, stable=stable.cursor, candidate=candidate.cursor)
-    return _prediction_window(question, later, format_bins(bins.edges), columns)
+    return _prediction_window(question, later, format_bins(edges), columns)
 
 
 def format_bins(edges: tuple[float, ...]) -> tuple[str, ...]:

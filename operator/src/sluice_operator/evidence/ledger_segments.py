@@ -9,22 +9,31 @@ from dataclasses import asdict
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ColumnCounts, GateQuery, LabelSums, SegmentCounts
 from sluice_ledger.interface import Ledger
-from sluice_ledger.queries import CohortClassQuery
-from sluice_ledger.records import MaturityQuery, PairQuery
+from sluice_ledger.queries import (
+    CohortClassQuery,
+    CohortErrorsQuery,
+    CohortOutcomesQuery,
+    CohortSegmentsQuery,
+    PairedErrorsQuery,
+    PairedOutcomesQuery,
+    PairedSegmentsQuery,
+)
 from sluice_ledger.segments import CohortCounts, CohortSegments, PairedCounts, PairedSegments
 
 
-def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegments:
+def read_pairs(ledger: Ledger, pairs: PairedOutcomesQuery, query: GateQuery) -> PairedSegments:
     """Return the outcomes or the errors of the pairs, as the gate's metric requires."""
     if query.by:
-        return ledger.paired_segments(pairs, query.by, query.highest_error)
+        return ledger.query(
+            PairedSegmentsQuery(**asdict(pairs), columns=query.by, highest=query.highest_error)
+        )
     if query.metric == Metric.MEAN_ABSOLUTE_ERROR:
-        errors = ledger.paired_errors(pairs, query.highest_error)
+        errors = ledger.query(PairedErrorsQuery(**asdict(pairs), highest=query.highest_error))
         total = PairedCounts(same=errors.count, sums=errors.sums)
         return PairedSegments(
             total=total, columns={}, cursor=errors.cursor, classifiers=errors.classifiers
         )
-    found = ledger.paired_outcomes(pairs.deployment, pairs.stable, pairs.candidate, pairs.cursor)
+    found = ledger.query(pairs)
     total = PairedCounts(
         worse=found.worse,
         same=found.same,
@@ -35,12 +44,19 @@ def read_pairs(ledger: Ledger, pairs: PairQuery, query: GateQuery) -> PairedSegm
     return PairedSegments(total=total, columns={}, cursor=found.cursor)
 
 
-def read_cohort(ledger: Ledger, due: MaturityQuery, query: GateQuery) -> CohortSegments:
+def read_cohort(ledger: Ledger, due: CohortOutcomesQuery, query: GateQuery) -> CohortSegments:
     """Return the outcomes or the errors of one revision's mature predictions."""
     if query.by and query.only_class is None:
-        return ledger.cohort_segments(due, query.candidate, query.by, query.highest_error)
+        return ledger.query(
+            CohortSegmentsQuery(
+                **asdict(due),
+                defined_by=query.candidate,
+                columns=query.by,
+                highest=query.highest_error,
+            )
+        )
     if query.metric == Metric.MEAN_ABSOLUTE_ERROR:
-        errors = ledger.cohort_errors(due, query.highest_error)
+        errors = ledger.query(CohortErrorsQuery(**asdict(due), highest=query.highest_error))
         total = CohortCounts(
             matured=errors.matured, labelled=errors.labelled, sums=errors.sums, users=errors.users
         )
@@ -48,7 +64,7 @@ def read_cohort(ledger: Ledger, due: MaturityQuery, query: GateQuery) -> CohortS
             total=total, columns={}, cursor=errors.cursor, classifiers=errors.classifiers
         )
     if query.only_class is None:
-        found = ledger.cohort_outcomes(due)
+        found = ledger.query(due)
     else:
         found = ledger.query(CohortClassQuery(**asdict(due), label=query.only_class))
     total = CohortCounts(

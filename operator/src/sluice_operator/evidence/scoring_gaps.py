@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from sluice_core.tally import Unpaired
 from sluice_core.types import GateQuery, Window
 from sluice_ledger.interface import Ledger
+from sluice_ledger.queries import PairedPredictionsQuery, PredictedClassesQuery
 
 from sluice_operator.rollout.status import ALL_TRAFFIC
 
@@ -38,10 +39,21 @@ class ScoringGaps:
         if period is None or period.terms != terms:
             period = _Period(terms=terms, cursor=ledger.last_arrival(), since=now)
         elif gate.mirror_percent == ALL_TRAFFIC or now - period.since >= SAMPLE_SECONDS:
-            served = ledger.predicted_classes(name, gate.candidate, period.cursor)
+            served = ledger.query(
+                PredictedClassesQuery(
+                    deployment=name, revision=gate.candidate, cursor=period.cursor
+                )
+            )
             rows = served.rest + sum(count for _, count in served.counts)
             if (expected := rows * gate.mirror_percent / ALL_TRAFFIC) >= MIN_EXPECTED:
-                pairs = ledger.paired_predictions(name, gate.stable, gate.candidate, period.cursor)
+                pairs = ledger.query(
+                    PairedPredictionsQuery(
+                        deployment=name,
+                        stable=gate.stable,
+                        candidate=gate.candidate,
+                        cursor=period.cursor,
+                    )
+                )
                 has_gap = pairs.same + pairs.different < MIN_SHARE * expected
                 period = _Period(terms=terms, cursor=served.cursor, since=now, had_gap=has_gap)
         self._periods[key] = period

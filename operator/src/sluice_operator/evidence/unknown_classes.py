@@ -6,12 +6,13 @@ from sluice_core.api.v1alpha1 import Comparison
 from sluice_core.errors import SpecError
 from sluice_core.types import Arm, GateQuery
 from sluice_ledger.interface import Ledger
-from sluice_ledger.queries import CohortUnknownQuery, RenamedClassQuery
-from sluice_ledger.records import MaturityQuery
+from sluice_ledger.queries import CohortOutcomesQuery, CohortUnknownQuery, RenamedClassQuery
 from sluice_ledger.segments import CohortSegments
 
 
-def read_errors(ledger: Ledger, due: MaturityQuery, found: CohortSegments, query: GateQuery) -> Arm:
+def read_errors(
+    ledger: Ledger, due: CohortOutcomesQuery, found: CohortSegments, query: GateQuery
+) -> Arm:
     """Return a cohort's labels and errors. Only an Absolute gate counts the unknown classes.
 
     Raises:

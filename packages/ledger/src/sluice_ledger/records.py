@@ -126,21 +126,6 @@ class KpiOutcomes:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MaturityQuery:
-    """A query for one revision's served predictions that have matured."""
-
-    deployment: str
-    revision: str
-    maturity_seconds: float
-    """Time from a prediction's arrival until it is counted, rounded up to whole ticks."""
-    cursor: int
-    """The last tick whose predictions have already been counted."""
-    users_since: int | None = None
-    """If set, each subject counts once: with the first prediction that any revision of the
-    deployment served to it after this tick. Predictions without a subject always count."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class KpiDefinition:
     """A KPI. A prediction's value is the sum of its events of this name, clipped to the bounds."""
 
@@ -178,17 +163,6 @@ class WorthOutcomes:
     """Sum of the squared KPI value of each prediction."""
     cursor: int
     """The last tick whose predictions are mature."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PairQuery:
-    """A query for the rows that two revisions have both predicted."""
-
-    deployment: str
-    stable: str
-    candidate: str
-    cursor: int
-    """The sequence number up to which pairs have already been counted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

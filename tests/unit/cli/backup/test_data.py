@@ -47,6 +47,7 @@ from support.cli.printed import assert_code, assert_error, assert_line, find_num
 from support.eventually import eventually
 from support.ledger.audit import SECRET, build_event, list_ids
 from support.ledger.inputs import POLICY, record_inputs
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered, served
 from support.messages import assert_message
 
@@ -182,7 +183,7 @@ def test_services_that_run_during_a_restore_continue_with_all_data(source, made,
     for _ in range(7):  # often enough for the driver to prepare the statement
         assert not registry.search_registered_models()
     with target.open_ledger() as ledger:
-        assert not ledger.in_namespace("shop").arm_outcomes("churn", "churn-a", 0).total
+        assert not arm_outcomes(ledger.in_namespace("shop"), "churn", "churn-a", 0).total
         ledger.append_audit([build_event(9, kind=AuditKind.POLICY)])
         done = restore(target, made, "-o", "json")
         assert done.returncode == 0, done.stderr
@@ -192,7 +193,7 @@ def test_services_that_run_during_a_restore_continue_with_all_data(source, made,
         assert "Entry 4 records a restore" in verdict.warnings[0]
         assert target.read_all() == source.read_all()
         write_answers(ledger, range(2990, 3010))
-        counted = ledger.arm_outcomes("churn", "churn-a", 0)
+        counted = arm_outcomes(ledger, "churn", "churn-a", 0)
         assert ledger.erase("7").served_rows == 1
     assert (counted.total, counted.wrong) == (3010, 301)
     assert [one.name for one in registry.search_registered_models()] == ["churn"]
@@ -229,7 +230,7 @@ def test_a_backup_under_load_is_a_consistent_snapshot(server, target, tmp_path):
         with other.open_ledger() as ledger:
             assert 0 < ledger.last_arrival() < written
             assert ledger.last_arrival() == len(rows["prediction"]) + len(rows["label"])
-            assert ledger.arm_outcomes("churn", "churn-a", 0).total == len(rows["label"])
+            assert arm_outcomes(ledger, "churn", "churn-a", 0).total == len(rows["label"])
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from support.cli.backup_site import (
 )
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code, find_line
+from support.ledger.outcomes import arm_outcomes
 
 pytestmark = pytest.mark.integration
 
@@ -132,7 +133,7 @@ def test_the_owner_restores_its_data_and_is_warned_about_the_rest(installed, sav
     done = restore(target, saved)
     assert done.returncode == 0, done.stderr
     with target.open_ledger() as ledger:
-        assert ledger.arm_outcomes("churn", "churn-a", 0).total == 50
+        assert arm_outcomes(ledger, "churn", "churn-a", 0).total == 50
     assert read(target, 'SELECT errors FROM "my reports"."by day"') == 7
     assert read(target, "SELECT count(*) FROM watch.pulse") == 2
     assert read(target, "SELECT count(*) FROM pg_indexes WHERE indexname = 'similar_ids'") == 1

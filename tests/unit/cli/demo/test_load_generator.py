@@ -14,6 +14,7 @@ from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.backend.local.free_ports import PortPool
 from support.eventually import eventually
+from support.ledger.outcomes import arm_outcomes
 from support.servers.answering_server import answering
 
 pytestmark = pytest.mark.load
@@ -128,7 +129,7 @@ def test_labels_are_submitted_when_the_replay_time_reaches_them(ledger):
     with answering(lambda asked: (200, "a")) as server:
         one = played(crowd(ledger, server.url, requests(20, delay=5.0)))
     assert one.replay_time == 19.0
-    assert one.labels == ledger.arm_outcomes("d", "d-1", 0).total == 15  # r0 to r14
+    assert one.labels == arm_outcomes(ledger, "d", "d-1", 0).total == 15  # r0 to r14
 
 
 def test_a_row_without_ground_truth_submits_no_label(ledger):

@@ -10,7 +10,8 @@ from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.errors import BatchError
 from sluice_components.predict.model import choose_stable
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
-from sluice_ledger.records import Label, PairQuery
+from sluice_ledger.queries import PairedOutcomesQuery
+from sluice_ledger.records import Label
 from sluice_ledger.segments import request_segments
 from sluice_ledger.sqlite import store
 from sluice_ledger.url import open_ledger, sqlite_url
@@ -18,6 +19,12 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
 from support.ledger.inputs import POLICY
+from support.ledger.outcomes import (
+    arm_outcomes,
+    paired_outcomes,
+    paired_segments,
+    predicted_classes,
+)
 from support.ledger.postgres_server import postgres
 from support.ledger.service import service, token_of
 from support.messages import assert_message, raises
@@ -65,8 +72,8 @@ def test_a_batch_counts_once_for_monitor_and_review_and_never_for_gates(tmp_path
     assert sorted((one.prediction, one.label) for one in labelled) == [("0", "1"), ("1", "1")]
     (recorded,) = ledger.read_inputs("loans", 0).blocks
     assert (recorded.columns["age"], recorded.labels) == ([20, 80], ["1.0", "1.0"])
-    assert ledger.arm_outcomes("loans", "loans-1", 0).total == 0
-    assert ledger.predicted_classes("loans", "loans-1", 0).counts == ()
+    assert arm_outcomes(ledger, "loans", "loans-1", 0).total == 0
+    assert predicted_classes(ledger, "loans", "loans-1", 0).counts == ()
 
     answer(tmp_path, TWO_LOANS, ledger=url, model=STABLE)
     assert len(ledger.read_summaries("loans", "loans-1", 0).bodies) == 2
@@ -143,10 +150,10 @@ def test_a_shadow_candidate_gets_paired_outcomes_but_no_served_predictions(tmp_p
         ledger.append_labels(
             Label(request_id=one, row=0, label="1", at=1.0) for one in ids.dropna()
         )
-        found = ledger.paired_outcomes("loans", "loans-1", "loans-2", 0)
+        found = paired_outcomes(ledger, "loans", "loans-1", "loans-2", 0)
         assert (found.same, found.better, found.worse) == (pairs, 0, 0)
     for revision in ("loans-1", "loans-2"):
-        assert ledger.arm_outcomes("loans", revision, 0).total == 20
+        assert arm_outcomes(ledger, "loans", revision, 0).total == 20
         assert ledger.read_labelled("loans", revision, 0).answers == ()
 
 
@@ -163,8 +170,8 @@ def test_a_batch_and_its_shadow_are_tagged_with_their_segments_and_weights(tmp_p
         ids = answer(tmp_path, text, ledger=url, model=shadowed(tmp_path, 100))["request_id"]
         ledger.append_labels([Label(request_id=ids[2], row=0, label="1", at=1.0)])
         (own,) = ledger.read_labelled("loans", name_batch_revision("loans-1"), 0).answers
-        query = PairQuery(deployment="loans", **who, cursor=0)
-        columns = ledger.paired_segments(query, ["plan", "member", "(weight) age"]).columns
+        query = PairedOutcomesQuery(deployment="loans", **who, cursor=0)
+        columns = paired_segments(ledger, query, ["plan", "member", "(weight) age"]).columns
     assert columns["(weight) age"]["30"].labelled == 1
     assert own.segments == {"loans-1/region": "(other)", "loans-1/plan": "(other)"}
     assert (columns["plan"]["a"].unlabelled, columns["member"]["false"].labelled) == (1, 1)

@@ -14,6 +14,7 @@ from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.package import ModelPackage
 from support.ledger.inputs import POLICY
+from support.ledger.outcomes import paired_outcomes
 from support.messages import assert_message, raises
 from support.models.batches import answer, run_batch
 from support.models.packages import loan_model
@@ -93,7 +94,7 @@ def test_a_shadow_candidate_gets_its_own_definition_of_a_feature(folder):
     (one,) = answer(folder, write_rows("1,2024-01-03T01:00"), ledger=url, model=model)["request_id"]
     with closing(open_ledger(url)) as ledger:
         ledger.append_labels([Label(request_id=one, row=0, label="1", at=1.0)])
-        assert ledger.paired_outcomes("loans", "loans-1", "loans-2", 0).better == 1
+        assert paired_outcomes(ledger, "loans", "loans-1", "loans-2", 0).better == 1
 
 
 def test_a_loaded_model_takes_keys_and_ignores_a_column_of_the_feature(folder):

@@ -9,6 +9,7 @@ from sluice_core.types import Arm, ColumnCounts, GateQuery, LabelSums, SegmentCo
 from sluice_judge import segments as judge_segments
 from sluice_ledger import segments as ledger_segments
 from sluice_ledger.errors import OutdatedServiceError
+from sluice_ledger.queries import PairedSegmentsQuery
 from sluice_ledger.records import Target
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
@@ -116,7 +117,7 @@ def test_an_older_service_gives_no_counts_instead_of_unchecked_segments(ledger, 
     def refuse(*_):
         raise OutdatedServiceError("too old")
 
-    monkeypatch.setattr(type(ledger), "paired_segments", refuse)
+    monkeypatch.setattr(PairedSegmentsQuery, "evaluate", refuse)
     monkeypatch.setattr(type(ledger), "put_document", refuse)
     with pytest.raises(AssertionError, match="too old"):  # `ask` expects a window without an error
         ask(PAIRED, ask(PAIRED))
