@@ -17,8 +17,9 @@ from sluice.services.doctor.installation import (
     OperatorSettings,
     collection_path,
 )
+from sluice.services.doctor.network import check_enforcement
 from sluice.services.doctor.reader import Answer, Plain, Unknown
-from sluice.services.doctor.result import CheckResult, ResultFactory
+from sluice.services.doctor.result import CheckResult, CheckStatus, ResultFactory
 
 PORTS = {"http": 80, "https": 443}
 SETTINGS = {"ledger": "ledger", "mlflow": "mlflow_url"}
@@ -225,7 +226,10 @@ def _check_part(
         yield report_missing(result, chart, address)
         return
     server = Server(result=result, installation=installation, address=address)
-    yield from check_health(server, *paths)
+    for health in check_health(server, *paths):
+        yield health
+        if health.status is CheckStatus.OK:
+            yield from check_enforcement(installation, result, address.service, address.namespace)
 
 
 def _selector(service: Plain) -> dict[str, str]:
