@@ -208,7 +208,7 @@ class Backup:
     details: Mapping[str, Any] = field(repr=False, compare=False)
 
     def _repr_html_(self) -> str:
-        from sluice.services.backup.streams import format_size
+        from sluice_base.text import format_size
 
         fields = {
             "state": self.state,

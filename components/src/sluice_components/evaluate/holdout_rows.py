@@ -7,6 +7,7 @@ from typing import Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_base.text import format_size
 
 from sluice_components.dataset import Dataset
 from sluice_components.errors import SourceError
@@ -18,7 +19,6 @@ from sluice_components.model_inputs import (
     select_inputs,
 )
 from sluice_components.row_sample import spread_positions
-from sluice_components.table.file import format_size
 
 _ROW_BYTES: Final = 100
 _VALUE_BYTES: Final = 24

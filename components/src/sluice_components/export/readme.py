@@ -3,6 +3,7 @@
 import json
 import shlex
 
+from sluice_base.text import format_size
 from sluice_package.compiled import Compilation
 from sluice_package.example_requests import build_example_inputs
 from sluice_package.package import ModelPackage
@@ -10,7 +11,6 @@ from sluice_package.portable.problems import format_names
 from sluice_package.schema import Column
 
 from sluice_components.markdown import escape_markdown, format_code, format_table
-from sluice_components.table.file import format_size
 
 
 def build_readme(package: ModelPackage, compilation: Compilation, name: str, size: int) -> str:

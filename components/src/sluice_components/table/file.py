@@ -20,7 +20,7 @@ from typing import Any, ClassVar, Final
 
 import numpy as np
 import pyarrow as pa
-from sluice_base.text import Phrase, Text
+from sluice_base.text import Phrase, Text, format_size
 from typing_extensions import override
 
 from sluice_components.errors import SourceError
@@ -30,7 +30,6 @@ LEAST_LIMIT: Final = 2**30
 """The lower bound of the default limit on a table's uncompressed size, in bytes."""
 GROWTH_LIMIT: Final = 100
 """The default limit on the compression ratio. Tables typically reach 3 to 10, and rarely 50."""
-_UNITS: Final = ((2**30, "GiB"), (2**20, "MiB"), (2**10, "KiB"))
 _BROKEN: Final = (OSError, EOFError, zipfile.BadZipFile, lzma.LZMAError, zlib.error)
 _BLOCK_BYTES: Final = 2**20
 _LONGEST_READ: Final = 2**25
@@ -252,11 +251,16 @@ class ConvertedStream:
 
 
 class Utf8Stream(ConvertedStream):
-    """A stream that transcodes text to UTF-8."""
+    """A stream that validates text and transcodes it to UTF-8."""
 
     def __init__(self, stream: Any, encoding: str) -> None:
-        decoder = codecs.getincrementaldecoder(encoding)(errors="strict")
-        super().__init__(stream, lambda block: decoder.decode(block, final=not block).encode())
+        decoder = codecs.getincrementaldecoder(encoding)()
+
+        def convert(block: bytes) -> bytes:
+            text = decoder.decode(block, final=not block)
+            return block if encoding == "utf-8" else text.encode()
+
+        super().__init__(stream, convert)
         self._is_wide = b"\n".decode(encoding, "ignore") != "\n"
 
     @property
@@ -513,10 +517,3 @@ def _member(file: TableFile, packed: Any) -> str | None:
 def _is_extra(member: zipfile.ZipInfo) -> bool:
     """Return whether an archive member is a folder, or metadata of a file manager or Spark."""
     return member.is_dir() or _FOLDER_METADATA.search(member.filename) is not None
-
-
-def format_size(size: int, space: str = " ") -> str:
-    """Format a size in human-readable form, such as `1.6 GiB`."""
-    unit, name = next((unit for unit in _UNITS if size >= unit[0]), (1, "B"))
-    rounded = float(f"{size / unit:.3g}")  # `.3g` alone would show 1,000 KiB as 1e+03
-    return f"{rounded:g}{space}{name}"

@@ -13,10 +13,11 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
+from sluice_base.text import format_size
 from sluice_package.portable.fields import fold_name
 
 from sluice_components.errors import SourceError
-from sluice_components.table.file import HEAD_BYTES, TableFile, decode_text, format_size, read_head
+from sluice_components.table.file import HEAD_BYTES, TableFile, decode_text, read_head
 from sluice_components.table.format import TableFormat
 
 BLANKS: Final = " "

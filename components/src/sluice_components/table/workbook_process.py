@@ -13,8 +13,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self
 
+from sluice_base.text import format_size
+
 from sluice_components.errors import SourceError
-from sluice_components.table.file import TableFile, format_size
+from sluice_components.table.file import TableFile
 
 _WORKER: Final = Path(__file__).with_name("workbook_worker.py")
 _LEAST_SIZE: Final = 192 * 2**20

@@ -6,6 +6,8 @@ from dataclasses import asdict, dataclass
 from string import Formatter
 from typing import Any, Self
 
+_SIZE_UNITS = ("B", "KiB", "MiB", "GiB", "TiB")
+
 
 @dataclass(frozen=True, slots=True)
 class Command:
@@ -90,6 +92,13 @@ def get_text(error: BaseException) -> str:
 def names_option(text: str) -> bool:
     """Return whether a message refers to an option of the current command."""
     return isinstance(text, Text) and any(isinstance(part, Option) for part in text.parts)
+
+
+def format_size(size: float, space: str = " ") -> str:
+    """Format a number of bytes to three significant digits, such as `1.6 GiB`."""
+    power = min(max(int(size).bit_length() - 1, 0) // 10, len(_SIZE_UNITS) - 1)
+    rounded = float(f"{size / 1024**power:.3g}")  # `.3g` alone would show 1,000 KiB as 1e+03
+    return f"{rounded:g}{space}{_SIZE_UNITS[power]}"
 
 
 def format_part(part: Part) -> str:

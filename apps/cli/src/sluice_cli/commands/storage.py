@@ -35,8 +35,8 @@ def gc(
 
     Deployed and aliased models, files that are in use, and the audit log are never deleted.
     """
-    from sluice.services.backup.streams import format_size
     from sluice.services.erasure.garbage import collect_garbage
+    from sluice_base.text import format_size
 
     from sluice_cli.output import print_json, print_text
 

@@ -9,12 +9,12 @@ from datetime import UTC, datetime, timedelta
 from enum import StrEnum
 from typing import IO, Final
 
-from sluice_base.text import Text
+from sluice_base.text import Text, format_size
 
 from sluice.services.backup.errors import BackupError, DamagedError, MissingError
 from sluice.services.backup.manifest import File, Manifest, NewerError, parse_manifest
 from sluice.services.backup.repository import MANIFEST, Repository
-from sluice.services.backup.streams import BLOCK_BYTES, Meter, MeteredReader, Report, format_size
+from sluice.services.backup.streams import BLOCK_BYTES, Meter, MeteredReader, Report
 from sluice.services.backup.verification_record import RECORD, Verification, read_verification
 from sluice.services.defaults import LATEST_BACKUP
 

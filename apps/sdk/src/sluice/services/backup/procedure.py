@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import IO, cast
 
+from sluice_base.text import format_size
 from sluice_base.version import VERSION
 
 from sluice.services.backup.catalog import Backup, build_name, list_backups, list_expired
@@ -14,7 +15,7 @@ from sluice.services.backup.manifest import File, Manifest, dump_manifest
 from sluice.services.backup.part import Part
 from sluice.services.backup.repository import MANIFEST, Repository
 from sluice.services.backup.store import Restored, Store
-from sluice.services.backup.streams import Meter, MeteredWriter, Report, format_size
+from sluice.services.backup.streams import Meter, MeteredWriter, Report
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

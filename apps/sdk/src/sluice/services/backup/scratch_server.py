@@ -15,13 +15,13 @@ from typing import Any, Final
 
 import psycopg
 from psycopg.conninfo import make_conninfo
+from sluice_base.text import format_size
 
 from sluice.services.backup import postgres_tools
 from sluice.services.backup.database import SPARE_LOCKS
 from sluice.services.backup.database_objects import Connection
 from sluice.services.backup.errors import BackupError, UnverifiableError
 from sluice.services.backup.manifest import File
-from sluice.services.backup.streams import format_size
 
 START_SECONDS, POLL_SECONDS = 120.0, 0.05
 ASSUMED_COMPRESSION: Final = 10

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable
 from typing import Any, Final, Protocol
 
+from sluice_base.text import format_size
 from typing_extensions import override
 
 BLOCK_BYTES: Final = 1 << 20
@@ -34,15 +35,6 @@ def copy(source: Readable, target: Writable) -> None:
     """Copy a stream block by block."""
     while block := source.read(BLOCK_BYTES):
         target.write(block)
-
-
-def format_size(size: float) -> str:
-    """Format a size in bytes, for example as `12.3 MB`."""
-    for unit in ("B", "kB", "MB", "GB"):
-        if size < 1000:  # noqa: PLR2004 - the step between units
-            return f"{size:.{0 if unit == 'B' else 1}f} {unit}"
-        size /= 1000
-    return f"{size:.1f} TB"
 
 
 class Meter:

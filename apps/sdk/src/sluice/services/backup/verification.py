@@ -9,7 +9,7 @@ from gzip import BadGzipFile
 from typing import Final
 
 import psycopg
-from sluice_base.text import Text
+from sluice_base.text import Text, format_size
 from sluice_core.text import format_count
 
 from sluice.services.backup import buckets, cluster
@@ -21,7 +21,6 @@ from sluice.services.backup.manifest import File
 from sluice.services.backup.part import Part
 from sluice.services.backup.restore_plan import Plan
 from sluice.services.backup.scratch_server import ScratchServer, start_scratch_server
-from sluice.services.backup.streams import format_size
 from sluice.services.backup.verification_record import (
     RestoredDump,
     Verification,

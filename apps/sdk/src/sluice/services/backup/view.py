@@ -2,11 +2,12 @@
 
 from typing import Any
 
+from sluice_base.text import format_size
+
 from sluice.services.backup.catalog import (
     Entry,
 )
 from sluice.services.backup.manifest import Manifest
-from sluice.services.backup.streams import format_size
 from sluice.services.backup.verification_record import Verification
 
 COLUMNS = ("NAME", "STATE", "VERSION", "SIZE", "PARTS", "VERIFIED")

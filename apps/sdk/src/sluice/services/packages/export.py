@@ -3,11 +3,11 @@
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import format_size
 from sluice_components.errors import ExportError
 from sluice_components.export.edge import EdgeBundle, export_edge, name_bundle
 from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import REGISTRY_PREFIX, open_model
-from sluice_components.table.file import format_size
 from sluice_package.package import ModelPackage
 
 from sluice.services.installation.registry import Registry

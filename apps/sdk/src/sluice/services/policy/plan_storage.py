@@ -6,10 +6,10 @@ from datetime import timedelta
 from math import inf
 from typing import Any, Final
 
+from sluice_base.text import format_size
 from sluice_core.api.recording import Recording
 from sluice_operator.backend.objects import parse_quantity
 
-from sluice.services.backup.streams import format_size
 from sluice.services.installation.interface import Installation
 from sluice.services.messages.durations import format_seconds
 from sluice.services.policy.plan_forecast import LabelTraffic

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from pydantic import ValidationError
+from sluice_base.text import format_size
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.policy import POLICY_FILE, S3, ArchivePolicy
 from sluice_ledger.archive.worker import ArchiveWorker
@@ -18,7 +19,6 @@ from sluice_operator.local_mode.home import Home
 from sluice_package.atomic_write import write_text_atomically
 
 from sluice.errors import InvalidInputError
-from sluice.services.backup.streams import format_size
 from sluice.services.installation.home import open_home, report_new_home
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
