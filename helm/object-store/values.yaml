@@ -62,8 +62,8 @@ image:
   digest: ''
   # Image pull policy.
   pullPolicy: IfNotPresent
-# Secret with the credentials of the only user. If it has no name, credentials are generated once
-# and kept.
+# Secret with the credentials of the administrator. If it has no name, credentials are generated
+# once and kept. The Secrets `NAME-reader` and `NAME-artifacts` add restricted users.
 credentials:
   # Name of the Secret.
   name: ''
@@ -71,6 +71,8 @@ credentials:
   accessKey: accesskey
   # Key in the Secret that contains the secret access key.
   secretKey: secretkey
+# The only buckets that the user in the Secret `NAME-artifacts` can access.
+artifactBuckets: [mlpipeline]
 # Name of an additional Secret that gives pipeline steps the generated credentials, as
 # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created.
 pipelineSecret: ''

@@ -113,7 +113,7 @@ seldon:
     # Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's.
     credentials:
       # Name of the Secret.
-      name: '{{ .Release.Name }}-object-store'
+      name: '{{ .Release.Name }}-object-store-reader'
   # The model servers' ledger token.
   ledgerToken:
     # Secret with the token. Leave empty if the ledger requires no token.
@@ -130,7 +130,7 @@ kfp:
     # With an empty `name`, credentials come from the environment, such as an IAM role.
     credentials:
       # Name of the Secret.
-      name: '{{ .Release.Name }}-object-store'
+      name: '{{ .Release.Name }}-object-store-artifacts'
 # The online store for feature views. Also set `seldon.featureStore.existingSecret`.
 valkey:
   # Install this chart. Only the umbrella chart reads this value.

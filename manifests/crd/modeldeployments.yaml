@@ -90,7 +90,7 @@ spec:
                 type: object
                 default:
                   type: SeldonV2
-                  isolation: Shared
+                  isolation: Auto
                   ingress: Istio
                 properties:
                   type:
@@ -112,8 +112,9 @@ spec:
                   isolation:
                     description: 'SeldonV2: whether a candidate gets its own model servers.'
                     type: string
-                    default: Shared
+                    default: Auto
                     enum:
+                    - Auto
                     - Shared
                     - Server
                   server:

@@ -6,8 +6,19 @@ volumes (`MaybeAdjustVolumeMax` in weed/storage/store.go). Without a free volume
 accepts no objects.
 """
 
+import os
+import shutil
+import subprocess
+from contextlib import closing, suppress
+
+import boto3
+import httpx
 import pytest
-from support.charts.helm import alone, containers, named, profile, rendered
+from botocore.exceptions import ClientError
+from sluice_core.local.process import Process
+from support.charts.helm import CHARTS, alone, containers, named, profile, rendered
+from support.eventually import eventually
+from support.serving.process import free_ports
 
 GROWTH = "WEED_MASTER_VOLUME_GROWTH_COPY_1"
 BUCKETS = 5
@@ -45,3 +56,67 @@ def test_a_vacuum_compacts_exactly_the_volumes_with_a_deleted_byte() -> None:
     (weed,) = containers(store["spec"]["template"]["spec"])[-1:]
     options = dict(one.partition("=")[::2] for one in weed["args"])
     assert 0 < float(options.get("-master.garbageThreshold", 0.3)) <= 1 / MAX_VOLUME_BYTES
+
+
+@pytest.fixture
+def clients(tmp_path):
+    """Provide a client for each user of a real SeaweedFS, which has the chart's user list."""
+    if not (weed := os.environ.get("WEED") or shutil.which("weed")):
+        pytest.skip("set WEED to the program of SeaweedFS, which conda-forge has")
+    users = ("AWS", "READER", "ARTIFACTS")
+    keys = {f"{one}_{key}": one for one in users for key in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")}
+    script, listed = CHARTS / "object-store" / "files" / "users.sh", tmp_path / "users.json"
+    variables = os.environ | keys | {"ARTIFACT_BUCKETS": "mlpipeline other"}
+    subprocess.run(["sh", script, listed], env=variables, check=True, timeout=60)
+    parts = ("s3", "master", "volume", "filer")
+    names = [f"-{part}.port{kind}" for part in parts for kind in ("", ".grpc")]
+    ports = free_ports(len(names))
+    options = "-ip=127.0.0.1 -ip.bind=127.0.0.1 -s3.port.iceberg=0 -master.telemetry=false"
+    options += " -master.volumeSizeLimitMB=16 -volume.max=64 -filer -s3"
+    command = [weed, "server", f"-dir={tmp_path}", f"-s3.config={listed}", *options.split()]
+    command += (f"{name}={port}" for name, port in zip(names, ports, strict=True))
+    url = f"http://127.0.0.1:{ports[0]}"
+
+    def is_up():
+        with suppress(httpx.TransportError):
+            return httpx.get(f"{url}/status", trust_env=False).is_success
+
+    with closing(Process(command, tmp_path / "log")):
+        eventually(is_up, within=90)
+        session = boto3.Session(region_name="us-east-1")
+        yield [
+            session.client("s3", endpoint_url=url, aws_access_key_id=one, aws_secret_access_key=one)
+            for one in users
+        ]
+
+
+def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None:
+    admin, reader, step = clients
+    package = {"Bucket": "mlflow", "Key": "artifacts/1/run/artifacts/package/model"}
+    output = {"Bucket": "mlpipeline", "Key": "v2/artifacts/model"}
+    for one in (package, output):
+        admin.create_bucket(Bucket=one["Bucket"])
+    admin.put_object(**package, Body=b"judged")
+    step.head_bucket(Bucket="mlpipeline")
+    step.put_object(**output, Body=b"other")
+    assert step.get_object(**output)["Body"].read() == b"other"
+    assert step.list_objects_v2(Bucket="mlpipeline")["KeyCount"] == 1
+
+    refused = {
+        "put_object": package | {"Body": b"other"},
+        "copy_object": package | {"CopySource": output},
+        "create_multipart_upload": package,
+        "delete_object": package,
+        "delete_bucket": {"Bucket": "mlflow"},
+    }
+    for client in (reader, step):
+        for operation, arguments in refused.items():
+            with pytest.raises(ClientError, match="AccessDenied"):
+                getattr(client, operation)(**arguments)
+        with suppress(ClientError):  # or it lists the refusal for each key
+            client.delete_objects(Bucket="mlflow", Delete={"Objects": [{"Key": package["Key"]}]})
+    with pytest.raises(ClientError, match="AccessDenied"):
+        step.get_object(**package)
+    assert reader.list_objects_v2(Bucket="mlflow", Prefix="artifacts/")["KeyCount"] == 1
+    assert reader.head_object(**package)["ContentLength"] == len(b"judged")
+    assert reader.get_object(**package)["Body"].read() == b"judged"

@@ -111,7 +111,7 @@ def test_a_pipeline_may_deploy_and_notify_and_nothing_else_of_ours() -> None:
 
 @pytest.mark.parametrize(
     ("values", "secrets"),
-    [((), [["sluice-object-store"]]), (('kfp.artifacts.credentials.name=""',), [])],
+    [((), [["sluice-object-store-artifacts"]]), (('kfp.artifacts.credentials.name=""',), [])],
 )
 def test_a_step_reads_only_its_own_secret_and_changes_no_pod(values, secrets) -> None:
     rules = named(rendered(profile("kind", *values)), "Role", "pipeline-runner")["rules"]

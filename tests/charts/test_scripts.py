@@ -206,7 +206,7 @@ def users(folder: Path, access_key: str, secret_key: str) -> "subprocess.Complet
         ("schlüssel", "line\nbreak\ttab\x01 and a last one\n"),
     ],
 )
-def test_the_stores_only_user_has_the_keys_of_the_secret(
+def test_the_stores_administrator_has_the_keys_of_the_secret(
     tmp_path: Path, name: str, word: str
 ) -> None:
     done = users(tmp_path, name, word)

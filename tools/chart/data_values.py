@@ -95,8 +95,10 @@ class ObjectStoreValues(Chart):
     pod: Pod = Pod(run_as_user=1000)
     """Pod scheduling, metadata and user ID."""
     credentials: SecretKeys = SecretKeys()
-    """Secret with the credentials of the only user. If it has no name, credentials are generated
-    once and kept."""
+    """Secret with the credentials of the administrator. If it has no name, credentials are
+    generated once and kept. The Secrets `NAME-reader` and `NAME-artifacts` add restricted users."""
+    artifact_buckets: tuple[Bucket, ...] = ("mlpipeline",)
+    """The only buckets that the user in the Secret `NAME-artifacts` can access."""
     pipeline_secret: Name = ""
     """Name of an additional Secret that gives pipeline steps the generated credentials, as
     `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created."""

@@ -31,6 +31,9 @@ sluice_pipelines.settings."""
 OPERATORS_SECRET = "{{ tpl .Values.ledgerToken.existingSecret . }}"
 """The Secret with the operator's ledger token, which also contains the model servers' token."""
 STORE = SecretKeys(name=f"{RELEASE}-object-store")
+READER = SecretKeys(name=f"{RELEASE}-object-store-reader")
+ARTIFACTS = SecretKeys(name=f"{RELEASE}-object-store-artifacts")
+"""Model servers and pipeline steps run a team's code, so these users cannot write packages."""
 
 
 class Umbrella(Part):
@@ -81,12 +84,12 @@ class Umbrella(Part):
     )
     """Dashboards for an existing Grafana."""
     seldon: SeldonValues = SeldonValues(
-        packages=Packages(endpoint=f"http://{RELEASE}-object-store:8333", credentials=STORE),
+        packages=Packages(endpoint=f"http://{RELEASE}-object-store:8333", credentials=READER),
         ledger_token=LedgerToken(existing_secret=f"{RELEASE}-ledger", key="serving-token"),
     )
     """Seldon Core 2. Install Seldon's own charts first."""
     kfp: KfpValues = KfpValues(
-        artifacts=KfpArtifacts(host=f"{RELEASE}-object-store", credentials=STORE)
+        artifacts=KfpArtifacts(host=f"{RELEASE}-object-store", credentials=ARTIFACTS)
     )
     """A minimal Kubeflow Pipelines."""
     valkey: ValkeyValues = ValkeyValues()

@@ -22,6 +22,6 @@ mlflow:
 seldon:
   ledgerToken: {existingSecret: passwords-ledger}
   packages:
-    credentials: {name: passwords-object-store}
+    credentials: {name: passwords-object-store-reader}
 kfp:
   enabled: false

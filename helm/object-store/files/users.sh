@@ -1,5 +1,5 @@
 #!/bin/sh
-# Write the object store's user list: one administrator with the credentials from the Secret. The credentials are
+# Write the object store's user list: an administrator, and each restricted user that has a Secret. The credentials are
 # JSON-escaped, so they can contain any character.
 set -eu
 umask 077
@@ -23,18 +23,26 @@ quote() { # Print the named environment variable as a JSON string.
     }'
 }
 
+user() { # Print a user, given its name, the prefix of its variables and its actions.
+    printf '{"name": "%s", "credentials": [{"accessKey": %s, "secretKey": %s}], "actions": [%s]}' \
+        "$1" "$(quote "$2_ACCESS_KEY_ID")" "$(quote "$2_SECRET_ACCESS_KEY")" "$3"
+}
+
 [ -n "${AWS_ACCESS_KEY_ID:-}" ] || refuse "AWS_ACCESS_KEY_ID is empty: add the access key to the object store's Secret"
 [ -n "${AWS_SECRET_ACCESS_KEY:-}" ] || refuse "AWS_SECRET_ACCESS_KEY is empty: add the secret key to the object store's Secret"
 case $AWS_ACCESS_KEY_ID in
 *[[:cntrl:]]*) refuse "AWS_ACCESS_KEY_ID contains a line break or another control character, which is invalid in a request: \
 recreate the Secret without it" ;;
 esac
-access=$(quote AWS_ACCESS_KEY_ID)
-secret=$(quote AWS_SECRET_ACCESS_KEY)
-cat >"$1" <<JSON
-{"identities": [{
-  "name": "sluice",
-  "credentials": [{"accessKey": $access, "secretKey": $secret}],
-  "actions": ["Admin", "Read", "Write", "List", "Tagging"]
-}]}
-JSON
+users=$(user sluice AWS '"Admin", "Read", "Write", "List", "Tagging"')
+if [ -n "${READER_ACCESS_KEY_ID:-}" ] && [ -n "${READER_SECRET_ACCESS_KEY:-}" ]; then
+    users="$users, $(user reader READER '"Read", "List"')"
+fi
+if [ -n "${ARTIFACTS_ACCESS_KEY_ID:-}" ] && [ -n "${ARTIFACTS_SECRET_ACCESS_KEY:-}" ]; then
+    actions=
+    for bucket in ${ARTIFACT_BUCKETS:-}; do
+        actions="${actions:+$actions, }\"Admin:$bucket\""
+    done
+    users="$users, $(user artifacts ARTIFACTS "$actions")"
+fi
+printf '{"identities": [%s]}\n' "$users" >"$1"

@@ -24,7 +24,16 @@ spec:
           image: {{ include "sluice.image" (list . .Values.image) }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command: [sh, /etc/sluice/files/users.sh, /etc/sluice/users/users.json]
-          env: {{- include "object-store.keys" . | nindent 12 }}
+          env:
+            {{- include "object-store.keys" . | nindent 12 }}
+            - {name: ARTIFACT_BUCKETS, value: {{ join " " .Values.artifactBuckets | quote }}}
+            {{- range $user := list "reader" "artifacts" }}
+            {{- $secret := printf "%s-%s" (include "object-store.credentials" $) $user }}
+            - name: {{ upper $user }}_ACCESS_KEY_ID
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: {{ $.Values.credentials.accessKey }}, optional: true}}
+            - name: {{ upper $user }}_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: {{ $secret }}, key: {{ $.Values.credentials.secretKey }}, optional: true}}
+            {{- end }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "sluice.containerSecurity" . | nindent 12 }}
           volumeMounts:

@@ -73,7 +73,9 @@ livenessProbe: {timeoutSeconds: 15, failureThreshold: 6}
 readinessProbe: {timeoutSeconds: 15, failureThreshold: 6}
 resources: {{- include "seldon.resources" .Values.server.resources | indent 2 }}
 securityContext: {{- include "sluice.containerSecurity" . | nindent 2 }}
-volumeMounts: {{- include "seldon.mounts" . | nindent 2 }}
+volumeMounts:
+  {{- include "seldon.mounts" . | nindent 2 }}
+  - {{ include "seldon.noToken" . }}
 {{- end }}
 
 {{- /* seldon.featureStore: an item of `env`, if a store is configured. */ -}}
@@ -91,6 +93,12 @@ volumeMounts: {{- include "seldon.mounts" . | nindent 2 }}
 {{- /* seldon.spoolSize: an item of `env`, which keeps the spool below the limit of its volume. */ -}}
 {{- define "seldon.spoolSize" -}}
 {name: SLUICE_SPOOL_SIZE, value: "{{ float64 .Values.server.spoolSize | int64 | default .Values.server.spoolSize }}B"}
+{{- end }}
+
+{{- /* seldon.noToken: an item of `volumeMounts` that hides the account's token, which can read every Secret. Only the
+       agent needs it. A model's code runs in mlserver, and can make rclone copy any of rclone's files. */ -}}
+{{- define "seldon.noToken" -}}
+{name: no-token, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
 {{- end }}
 
 {{- define "seldon.mounts" -}}
@@ -145,6 +153,7 @@ resources: {{- toYaml .Values.server.resources | nindent 2 }}
 securityContext: {{- include "sluice.containerSecurity" . | nindent 2 }}
 volumeMounts:
   - {name: mlserver-models, mountPath: /mnt/agent}
+  - {{ include "seldon.noToken" . }}
   {{- include "seldon.mounts" . | nindent 2 }}
 {{- end }}
 

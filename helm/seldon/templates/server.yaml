@@ -29,7 +29,7 @@ spec:
         readinessProbe: {timeoutSeconds: 5, failureThreshold: 6}
         securityContext: &least {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
         # rclone stores its remotes here. The image's directory belongs to another user, which adds 5 seconds per remote.
-        volumeMounts: [{name: rclone, mountPath: /rclone}]
+        volumeMounts: [{name: rclone, mountPath: /rclone}, {{ include "seldon.noToken" . }}]
       - name: agent
         resources: {}
         {{- if semverCompare "<2.9.0" .Values.runtime.release }}
@@ -40,6 +40,8 @@ spec:
     volumes:
       {{- include "seldon.volumes" . | nindent 6 }}
       - name: rclone
+        emptyDir: {}
+      - name: no-token
         emptyDir: {}
   {{- end }}
 {{- end }}

@@ -37,6 +37,7 @@ spec:
         volumeMounts:
           - {name: mlserver-models, mountPath: /mnt/agent}
           - {name: tmp, mountPath: /tmp}
+          - {{ include "seldon.noToken" . }}
       - name: agent
         image: {{ include "sluice.image" (list . .Values.serverConfig.agentImage) }}
         imagePullPolicy: {{ .Values.serverConfig.agentImage.pullPolicy }}
@@ -86,6 +87,8 @@ spec:
         lifecycle: *drain
     volumes:
       {{- include "seldon.volumes" . | nindent 6 }}
+      - name: no-token
+        emptyDir: {}
       - name: config-volume
         configMap: {name: seldon-agent}
       - name: tracing-config-volume

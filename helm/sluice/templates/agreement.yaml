@@ -44,9 +44,14 @@
   (list "seldon" "packages.endpoint" $s3 $storeValues.enabled "the URL of your object store")
   (list "kfp" "artifacts.host" $store $storeValues.enabled "the host name of your object store")
   (list "mlflow" "artifacts.credentials.name" $store $keys "the Secret with the object store's credentials")
-  (list "seldon" "packages.credentials.name" $store $keys "the Secret with the object store's credentials")
-  (list "kfp" "artifacts.credentials.name" $store $keys "the Secret with the object store's credentials")
+  (list "seldon" "packages.credentials.name" (printf "%s-reader" $store) $keys "the Secret with the object store's credentials")
+  (list "kfp" "artifacts.credentials.name" (printf "%s-artifacts" $store) $keys "the Secret with the object store's credentials")
 }}
+{{- with .Values.kfp }}
+{{- if and .enabled $keys (eq (tpl .artifacts.credentials.name $) (printf "%s-artifacts" $store)) (not (has .artifacts.bucket $storeValues.artifactBuckets)) }}
+{{- $problems = append $problems (printf "object-store.artifactBuckets must include %s, which is kfp.artifacts.bucket" .artifacts.bucket) }}
+{{- end }}
+{{- end }}
 {{- $archive := default dict .Values.ledger.archive }}
 {{- if and .Values.ledger.enabled $archive.bucket }}
 {{- if $archive.endpoint }}

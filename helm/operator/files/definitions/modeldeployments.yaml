@@ -92,7 +92,7 @@ spec:
                 type: object
                 default:
                   type: SeldonV2
-                  isolation: Shared
+                  isolation: Auto
                   ingress: Istio
                 properties:
                   type:
@@ -114,8 +114,9 @@ spec:
                   isolation:
                     description: 'SeldonV2: whether a candidate gets its own model servers.'
                     type: string
-                    default: Shared
+                    default: Auto
                     enum:
+                    - Auto
                     - Shared
                     - Server
                   server:
