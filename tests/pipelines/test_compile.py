@@ -11,7 +11,6 @@ from sluice_pipelines.manifest import (
     compile_pipeline,
     digest_version,
     manifest_objects,
-    write_pipeline,
 )
 from sluice_pipelines.pod.spec import _security_context
 from sluice_pipelines.settings import MOST_PARALLEL, ClusterSettings
@@ -261,8 +260,7 @@ def test_deployment_follows_registration_and_only_on_request(project, ir):
 @pytest.mark.slow
 def test_compiling_twice_gives_the_same_text_and_another_project_another_version(tmp_path):
     project = tumour_project(tmp_path)
-    write_pipeline(project, tmp_path / "first.yaml")
-    text = (tmp_path / "first.yaml").read_text()
+    text = compile_pipeline(project)
     assert text == compile_pipeline(project)
     other = compile_pipeline(tumour_project(tmp_path, seed=8))
     assert digest_version(text) != digest_version(other)

@@ -15,13 +15,6 @@ from sluice_pipelines.train import ClusterTarget, training_pipeline
 _DIGITS: Final = 12
 
 
-def write_pipeline(project: Project, path: Path, cluster: ClusterTarget | None = None) -> None:
-    """Write the pipeline as IR YAML, for upload in the Kubeflow UI or by its client."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    pipeline = training_pipeline(project, cluster=cluster or ClusterTarget())
-    compiler.Compiler().compile(pipeline, str(path))
-
-
 def compile_pipeline(project: Project, cluster: ClusterTarget | None = None) -> str:
     """Return the IR YAML: one document for the tasks and one for the Kubernetes settings."""
     return format_pipeline(training_pipeline(project, cluster=cluster or ClusterTarget()))

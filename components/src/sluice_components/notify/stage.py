@@ -24,8 +24,6 @@ from typing_extensions import override
 from sluice_components.cluster import connect
 from sluice_components.credentials import read_secret_files
 
-Plain = dict[str, Any]
-
 WEBHOOK: Final = "SLUICE_WEBHOOK_URL"
 """Environment variable with the webhook URL. It is a secret, as anyone who has it can post."""
 CONTROLLER: Final = "sluice.dev/pipeline"

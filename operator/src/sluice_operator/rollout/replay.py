@@ -34,7 +34,6 @@ from sluice_operator.rollout.status import Status, list_texts, map_texts
 from sluice_operator.rollout.timers import shift_times
 
 _SEEN: TypeAdapter[Observation] = TypeAdapter(Observation)
-_DECISION: TypeAdapter[Decision] = TypeAdapter(Decision)
 _DIGESTS_OF_CODES = {2: compute_digest_v2, 3: compute_digest}
 
 
@@ -138,11 +137,6 @@ def observation_from_dict(plain: Any) -> Observation:
     if seen.rules not in {FIRST_RULES, SIXTH_RULES, CURRENT_RULES}:
         raise ValueError(f"rules: unknown version {seen.rules}; use the Sluice that wrote it")
     return seen if "rules" in plain else replace(seen, rules=FIRST_RULES)
-
-
-def decision_to_dict(decision: Decision) -> Any:
-    """Convert a decision to JSON values for the record of a run."""
-    return _DECISION.dump_python(decision, mode="json")
 
 
 def entry_to_dict(

@@ -21,12 +21,13 @@ from sluice_kube.resources import (
     MODEL_DEPLOYMENT,
     POD,
     Object,
+    has_condition,
     name_of,
     namespace_of,
 )
 
 from sluice_operator.backend.local.free_ports import format_url
-from sluice_operator.backend.pods import find_pod_problems, list_conditions
+from sluice_operator.backend.pods import find_pod_problems
 from sluice_operator.kube.cache import Key
 from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
 from sluice_operator.streams.watch import Replica, Replicas
@@ -156,7 +157,7 @@ def _find_replica(pod: Object) -> Replica | None:
     container = next((c for c in pod["spec"]["containers"] if c["name"] == CONTAINER), None)
     if container is None:
         return None
-    is_ready = any(c["type"] == "Ready" and c["status"] == "True" for c in list_conditions(pod))
+    is_ready = has_condition(pod, "Ready")
     return Replica(
         name=name_of(pod),
         url=format_url(status["podIP"], container["ports"][0]["containerPort"]),

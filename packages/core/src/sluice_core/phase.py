@@ -37,6 +37,8 @@ class Outcome(StrEnum):
     WITHDRAWN = "Withdrawn"
 
 
+FIRST_MODEL = "FirstModel"
+"""The code of the cause with which a deployment's first model becomes stable."""
 DEGRADED = "Degraded"
 """Shown instead of `Healthy` while stable is unavailable, or rejects or fails nearly everything."""
 RECOMMENDED = "Recommended"
@@ -55,7 +57,7 @@ LOG_WORDS = {
 
 def show_log_outcome(outcome: str, code: str) -> str:
     """Return the outcome of an attempt in log-only mode, given the code of its cause."""
-    return LOG_WORDS.get("Adopted" if code == "FirstModel" else outcome, outcome)
+    return LOG_WORDS.get("Adopted" if code == FIRST_MODEL else outcome, outcome)
 
 
 class ActionVerb(StrEnum):

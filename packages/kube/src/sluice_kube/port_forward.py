@@ -15,7 +15,7 @@ from websocket import WebSocket
 
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError, NotFoundError, UnavailableError
-from sluice_kube.resources import POD, Object, name_of, namespace_of
+from sluice_kube.resources import POD, Object, has_condition, name_of, namespace_of
 from sluice_kube.tunnel import Tunnel
 
 LOG = logging.getLogger(__name__)
@@ -139,9 +139,7 @@ def _find_target_port(service: Object, port: int) -> int | str:
 
 
 def _is_ready(pod: Object) -> bool:
-    conditions = pod.get("status", {}).get("conditions", ())
-    is_ready = any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
-    return is_ready and not pod["metadata"].get("deletionTimestamp")
+    return has_condition(pod, "Ready") and not pod["metadata"].get("deletionTimestamp")
 
 
 def _describe_pods(pods: Sequence[Object]) -> str:

@@ -124,6 +124,12 @@ def namespace_of(body: Object) -> str:
     return str(body["metadata"].get("namespace", ""))
 
 
+def has_condition(body: Object, *types: str) -> bool:
+    """Return whether a status condition of one of these types is true."""
+    conditions = (body.get("status") or {}).get("conditions") or ()
+    return any(one["type"] in types and one["status"] == "True" for one in conditions)
+
+
 def resource_version(body: Object) -> int:
     """Return the resourceVersion as a number, or 0 if the object was never stored.
 

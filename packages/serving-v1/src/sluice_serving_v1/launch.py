@@ -29,7 +29,6 @@ POLL_SECONDS = 0.1
 START_SECONDS = 240.0
 TIMEOUT_SECONDS = 1.0
 STOP_SECONDS = 8.0
-logger = logging.getLogger("sluice")
 
 
 def main() -> None:

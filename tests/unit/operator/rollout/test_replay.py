@@ -8,7 +8,6 @@ from sluice_core.types import Action, ActionVerb, Pairs, Window
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.digest import compute_digest_v1
 from sluice_operator.rollout.replay import (
-    decision_to_dict,
     observation_from_dict,
     observation_to_dict,
     status_from_json,
@@ -107,8 +106,3 @@ def test_an_observation_round_trips():
 
 def test_unknown_routes_round_trip_as_none():
     assert observation_from_dict(observation_to_dict(sight(routes=None))).serving.routes is None
-
-
-def test_a_decision_can_be_written_as_json():
-    plain = decision_to_dict(decide(spec(), status(), sight(window())))
-    assert json.loads(json.dumps(plain))["status"]["deployment"] == "churn"

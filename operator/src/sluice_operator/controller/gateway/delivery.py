@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 import httpx
 from sluice_kube.errors import ConflictError, ExternalError, NotFoundError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MANAGED_BY, POD, SECRET, Object, name_of
+from sluice_kube.resources import MANAGED_BY, POD, SECRET, Object, has_condition, name_of
 
 from sluice_operator.gateway.cluster_config import GatewayConfig
 from sluice_operator.kube.rbac import GATEWAY_SECRET
@@ -92,8 +92,7 @@ class Delivery:
         return [pod for pod in pods if pod["status"].get("phase") == "Running"]
 
     def _ask(self, pod: Object) -> GatewayPod:
-        conditions = pod["status"].get("conditions", ())
-        is_ready = any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+        is_ready = has_condition(pod, "Ready")
         try:
             versions, error = self._fetch_versions(pod), ""
         except ExternalError as unknown:

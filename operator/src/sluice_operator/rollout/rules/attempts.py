@@ -6,7 +6,7 @@ from sluice_core.api.scalars import format_duration
 from sluice_core.api.v1alpha1 import Spec, StrategyType
 from sluice_core.message import Message, get_code
 from sluice_core.model_name import format_model
-from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.phase import FIRST_MODEL, IDLE_PHASES, Outcome, Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Observation, Revision
 
@@ -142,7 +142,7 @@ def _finish_first_model(spec: Spec, status: Status, seen: Observation) -> RuleRe
     text = "first model, deployed without a rollout"
     if spec.is_external:
         text = "recorded as the baseline, without an evaluation"
-    served, cause = replace(status, peak_weight=100), Message("FirstModel", text)
+    served, cause = replace(status, peak_weight=100), Message(FIRST_MODEL, text)
     history = add_to_history(served, seen.now, Outcome.PROMOTED, cause, spec)
     serving = replace(
         enter_phase(status, Phase.HEALTHY, seen.now),

@@ -33,6 +33,7 @@ from sluice_kube.resources import (
     SECRET,
     SERVICE,
     Object,
+    has_condition,
     name_of,
     namespace_of,
 )
@@ -312,19 +313,15 @@ class ClusterServices:
         spec["activeDeadlineSeconds"] = _COPY_SECONDS
         metadata = {"name": name, "namespace": self.namespace, "labels": MANAGED_BY}
         self.api.post(JOB, {"metadata": metadata, "spec": spec})
-        deadline, reached = time.monotonic() + _COPY_SECONDS, set[str]()
-        while "Complete" not in reached:
-            if "Failed" in reached or time.monotonic() > deadline:
+        deadline = time.monotonic() + _COPY_SECONDS
+        while not has_condition(job := self.api.get(JOB, self.namespace, name) or {}, "Complete"):
+            if has_condition(job, "Failed") or time.monotonic() > deadline:
                 raise ClusterError(
                     f"the Job {name} has not succeeded",
                     hint=f"see `kubectl describe job {name} -n {self.namespace}`",
                     code="BackupsOnVolume",
                 )
             time.sleep(1)
-            status = (self.api.get(JOB, self.namespace, name) or {}).get("status") or {}
-            reached = {
-                one["type"] for one in status.get("conditions", ()) if one["status"] == "True"
-            }
 
     def _find_backup_pod(self) -> Object | None:
         """Return the Pod template of the CronJob that backs up the ledger."""

@@ -14,7 +14,16 @@ from sluice_components.parameter import pack
 from sluice_components.project.config import Project, as_parameter
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError, UnavailableError
-from sluice_kube.resources import CONFIG_MAP, EVENT, JOB, MANAGED_BY, POD, Object, name_of
+from sluice_kube.resources import (
+    CONFIG_MAP,
+    EVENT,
+    JOB,
+    MANAGED_BY,
+    POD,
+    Object,
+    has_condition,
+    name_of,
+)
 from sluice_pipelines.errors import PipelineError
 from sluice_pipelines.kubernetes_config import START_SECONDS, USER
 from sluice_pipelines.pod.executor import PodTimeouts
@@ -81,7 +90,7 @@ def start_job(
 
 
 def _can_succeed(api: KubernetesClient, job: Object) -> bool:
-    if job.get("status", {}).get("failed") or _has_condition(job, {"Failed"}):
+    if job.get("status", {}).get("failed") or has_condition(job, "Failed"):
         return False
     # A client that was killed between the two requests left a Job that cannot start.
     return api.get(CONFIG_MAP, job["metadata"]["namespace"], name_of(job)) is not None
@@ -208,7 +217,7 @@ class TrainingJob:
                     raise
             else:
                 last_seen = time.monotonic()
-                if job is None or (not pods and _has_condition(job, {"Complete", "Failed"})):
+                if job is None or (not pods and has_condition(job, "Complete", "Failed")):
                     return
                 yield pods[0] if pods else None
             time.sleep(self.timeouts.poll)
@@ -269,11 +278,6 @@ class TrainingJob:
             code=code or "PodFailed",
             cause_code=cause_code,
         )
-
-
-def _has_condition(job: Object, types: set[str]) -> bool:
-    conditions = job.get("status", {}).get("conditions", ())
-    return any(c["type"] in types and c["status"] == "True" for c in conditions)
 
 
 def _parse_step(step: Plain) -> Step:
