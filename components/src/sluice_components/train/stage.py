@@ -33,7 +33,7 @@ from sluice_components.project.features import Features
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.columns import plan_columns
-from sluice_components.train.estimator import build_estimator
+from sluice_components.train.estimator import build_estimator, match_class_weights
 from sluice_components.train.feature_selection import select_features
 from sluice_components.train.feature_use import Examples
 from sluice_components.train.own_function import add_columns, build_own_step, import_shipped
@@ -83,6 +83,7 @@ def train(
     _require_learnable_rows(frame, features, target)
     learner = build_estimator(estimator, seed)
     inputs, truth = select_inputs(frame, features.names), select_truth(frame, target, learner)
+    match_class_weights(learner, truth)
     model, width = _build_model(learner, features, inputs, seed)
     started = time.perf_counter()
     messages = _fit(model, inputs, truth, estimator)
@@ -199,9 +200,10 @@ def drop_features(frame: pd.DataFrame, plan: Plain) -> tuple[Plain, Plain]:
     target, seed = plan["target"], int(plan["seed"])
     _require_columns(frame, (*features.names, target))
     learner = build_estimator(Estimator.model_validate(plan["estimator"]), seed)
+    match_class_weights(learner, truth := select_truth(frame, target, learner))
     examples = Examples(
         inputs=select_inputs(frame, features.names),
-        truth=select_truth(frame, target, learner),
+        truth=truth,
         owners=identify_owners(frame, plan.get("by", ())),
         is_regression=bool(is_regressor(learner)),
     )
