@@ -9,9 +9,16 @@ from typing import Final
 
 from pydantic import ValidationError
 from sluice_core.api.modelmonitor import DriftPoint, Signal
+from sluice_ledger.aggregate.commit_rows import CORRECTED
 from sluice_ledger.fit import MAX_LABELS
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryPage
+from sluice_ledger.monitoring import (
+    PAGE_ROWS,
+    DocumentKey,
+    DocumentKind,
+    LabelledAnswer,
+    SummaryPage,
+)
 from sluice_ledger.queries import ArmOutcomesQuery, FitQuery
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary
@@ -21,7 +28,7 @@ from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
 from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
-from sluice_monitor.performance.check import evaluate_labels, update_performance
+from sluice_monitor.performance.check import evaluate_labels, recount_labels, update_performance
 from sluice_monitor.performance.copies import RECOUNT_SHARE, count_repeats
 from sluice_monitor.performance.segments import key_by_column
 from sluice_monitor.proven_traffic import ProvenTraffic
@@ -30,6 +37,8 @@ from sluice_monitor.terms import choose_terms
 
 MAX_PAGES: Final = 20
 """The page limit for summaries and labels per check, so a backlog blocks no other deployment."""
+MAX_RECOUNTED: Final = MAX_PAGES * PAGE_ROWS
+"""Up to this many labels are read again after a correction."""
 MAX_WINDOW_SECONDS: Final = HOUR / 2
 CORRECTION_SECONDS: Final = 900
 """How often to look for corrections while labels show no problem. It sums all of their counts."""
@@ -74,7 +83,7 @@ class RevisionReader:
             self.is_behind = self._read_summaries(reference, checker, now.timestamp())
         if self.is_behind:
             return assess_unknown("CatchingUp", "Catching up on earlier traffic in the ledger")
-        self.is_behind = max(self._read_labels(reference, one) for one in self._revisions)
+        self.is_behind = self._read_all_labels(reference)
         if is_replaced and state.performance.settles_at:
             state.performance = evaluate_labels(state.performance, reference, self._spec)
         report = checker.report(state.drift)
@@ -180,6 +189,34 @@ class RevisionReader:
             start, end = summary.start - ahead, summary.end - ahead
             state.pauses = state.pauses.add_rows(min(max(end, state.pauses.last_row_at), now))
             yield summary.model_copy(update={"start": start, "end": end})
+
+    def _read_all_labels(self, reference: Reference) -> bool:
+        """Read new and corrected labels, and return whether more remain."""
+        state, marks = self.state, [(self._name, one + CORRECTED) for one in self._revisions]
+        corrected = sum(self._ledger.read_activity(marks).values())
+        if not any(state.label_cursors.values()):
+            state.corrected_up_to = corrected
+        if max(self._read_labels(reference, one) for one in self._revisions):
+            return True
+        # Labels that were discarded as provisional must not return.
+        is_whole = state.performance.corrections.found_at is None
+        is_small = state.performance.labels.history.rows.sum() <= MAX_RECOUNTED
+        if corrected != state.corrected_up_to and is_whole and is_small:
+            self._recount_labels(reference)
+        state.corrected_up_to = corrected
+        return False
+
+    def _recount_labels(self, reference: Reference) -> None:
+        state, answers, cursors = self.state, list[LabelledAnswer](), dict[str, int]()
+        for revision in self._revisions:
+            has_more = True
+            while has_more:
+                page = self._ledger.read_labelled(self._name, revision, cursors.get(revision, 0))
+                answers += key_by_column(page.answers, reference, state.revision)
+                cursors[revision], has_more = page.cursor, page.has_more
+        if answers:
+            state.performance = recount_labels(state.performance, reference, self._spec, answers)
+            state.label_cursors |= cursors
 
     def _read_labels(self, reference: Reference, revision: str) -> bool:
         """Read new labels, and return whether more remain."""

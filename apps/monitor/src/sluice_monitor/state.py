@@ -71,6 +71,8 @@ class MonitorState(BaseModel):
     """The digest of the bins that `drift` uses. Empty while `drift` is of the previous revision."""
     summary_cursor: int = 0
     label_cursors: dict[str, int] = Field(default_factory=dict)
+    corrected_up_to: int = 0
+    """The ledger's activity of corrections when the labels were last counted."""
     kpi_cursors: dict[str, tuple[int, ...]] = Field(default_factory=dict)
     rows: int = 0
     unreadable_at: float = 0

@@ -12,7 +12,7 @@ from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.corrections import Corrections
 from sluice_operator.local_mode.home import Home
 from support.ledger.rows import answered, truth
-from support.monitor.labelled_traffic import START, build_reference, classify
+from support.monitor.labelled_traffic import START, build_reference, classify, draw_numbers
 from support.monitor.monitored_model import MonitoredModel
 
 ROWS = 300
@@ -119,3 +119,22 @@ def test_only_errors_that_missing_labels_cannot_explain_count_as_corrected(total
 def test_a_state_of_an_earlier_release_has_no_corrections():
     saved = PerformanceState().model_dump_json(exclude={"corrections"})
     assert PerformanceState.model_validate_json(saved).corrections == Corrections()
+
+
+def test_a_corrected_number_replaces_its_error_without_further_traffic(model):
+    model.put_reference(build_reference(draw_numbers(model.rng, 5000), np.full(5000, START)))
+    ids, now = [f"r{k}" for k in range(4)], model.now.timestamp()
+    model.ledger.append_predictions(answered(one, model.revision, "20", at=now) for one in ids)
+    model.ledger.append_labels(map(truth, ids, ("22", "22", "22", "2550")))
+    model.wait(2)
+    assert model.status.performance.measured[-1].value == 634
+    correct(model, [truth(ids[-1], "25.50")])
+    model.wait(15)
+    assert [(one.rows, one.value) for one in model.status.performance.measured] == [(4, 2.875)]
+
+
+def test_one_corrected_class_changes_the_accuracy(model):
+    labels = serve(model, error=0)
+    correct(model, map(swap, labels[:3]))
+    model.wait(15)
+    assert [(one.rows, one.value) for one in model.status.performance.measured] == [(ROWS, 0.99)]

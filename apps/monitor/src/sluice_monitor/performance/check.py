@@ -156,6 +156,19 @@ def update_performance(
     return evaluate_labels(state, reference, spec)
 
 
+def recount_labels(
+    state: PerformanceState, reference: Reference, spec: Monitor, labelled: Sequence[LabelledAnswer]
+) -> PerformanceState:
+    """Return the state with the sums of these labels instead of all earlier ones."""
+    old, arrivals, now = state.labels, state.answers.arrivals, state.answers.latest_at
+    timing = {"delays", "arrived_at", "longest_pause", "horizon", "inherited_wait", "repeats"}
+    labels = Labels().add(reference, labelled, arrivals, now).admit_selected(arrivals, spec)
+    labels = labels.model_copy(update={name: getattr(old, name) for name in timing})
+    segments = state.segments.drop_labels().add(reference, labelled, now)
+    state = state.model_copy(update={"labels": labels, "segments": segments})
+    return evaluate_labels(state, reference, spec)
+
+
 def evaluate_labels(
     state: PerformanceState, reference: Reference, spec: Monitor
 ) -> PerformanceState:

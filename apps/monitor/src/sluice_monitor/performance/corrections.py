@@ -1,7 +1,7 @@
 """Detects provisional labels, which would make a healthy classifier look decayed.
 
-The ledger returns each label once, so the monitor cannot count a later correction. However, the
-ledger's own count of errors includes corrections, which shows how much they have changed.
+The monitor recounts only a limited number of labels after a correction, and the newest labels still
+await theirs. The ledger's own count of errors shows how much corrections have changed.
 """
 
 from typing import Final
@@ -24,7 +24,7 @@ QUIET_SECONDS: Final = 2 * DAY
 """How long labels stay provisional after many corrections. This spans a daily correction job."""
 RUN_CHANCE: Final = 1e-5
 """Consecutive labels of one class are not random if they are less likely than this."""
-_ADVICE: Final = "The monitor does not count corrections, so submit each label once it is final."
+_ADVICE: Final = "Submit each label once it is final."
 
 
 class Corrections(BaseModel):

@@ -85,6 +85,15 @@ class Segments(BaseModel):
                     columns[column][name] = SegmentLabels(history=history, decay=before.decay)
         return Segments(columns=columns)
 
+    def drop_labels(self) -> "Segments":
+        """Return only the alarms."""
+        return Segments(
+            columns={
+                column: {name: SegmentLabels(decay=one.decay) for name, one in known.items()}
+                for column, known in self.columns.items()
+            }
+        )
+
     def update_alarms(self, reference: Reference, evidence: Evidence) -> "Segments":
         """Raise and end the alarm of each segment."""
         columns = {column: dict(known) for column, known in self.columns.items()}

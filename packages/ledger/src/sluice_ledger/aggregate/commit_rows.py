@@ -14,6 +14,9 @@ from sluice_ledger.monitoring import ReviewReason
 from sluice_ledger.records import SHARED, KpiEvent, Label, Prediction
 from sluice_ledger.scopes import UNASSIGNED
 
+CORRECTED = ".corrected"
+"""The suffix of a revision's name under which `read_activity` reports its corrected labels."""
+
 
 class LedgerPosition(NamedTuple):
     """The ledger's position at the start of a commit."""
@@ -356,6 +359,8 @@ class CommitRows:
     """The deployment that each early label now belongs to."""
     corrections: list[Label] = field(default_factory=list)
     """Labels that replace an earlier one. Those that override a shared one are in `labels` too."""
+    corrected: set[tuple[str, str]] = field(default_factory=set)
+    """The deployment and revision of each served prediction whose label is replaced."""
     completions: list[Completion] = field(default_factory=list)
     review_labels: dict[LabelKey, Label | None] = field(default_factory=dict)
     """The new label of each review queue row whose label this commit changes."""

@@ -128,6 +128,7 @@ class Tally:
                 self.rows.classes[identify_cohort(revision, answer), before, was] -= 1
                 self.rows.classes[identify_cohort(revision, answer), label, is_wrong] += 1
             if not answer.mirrored:
+                self.rows.corrected.add((answer.deployment, revision))
                 self._count_in_segments(revision, answer, before, -1, is_wrong=was)
                 self._count_in_segments(revision, answer, label, 1, is_wrong=is_wrong)
             if was == is_wrong:

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, ClassVar
 
 from sluice_ledger.aggregate.commit_rows import (
+    CORRECTED,
     CohortKey,
     CommitRows,
     LedgerPosition,
@@ -113,6 +114,7 @@ class CountWriter(ABC):
         ]
         self.execute(_REVIEW_LABEL, labels)
         active = {(one.answer.deployment, one.revision) for one in commit.completions}
+        active |= commit.corrected | {(name, by + CORRECTED) for name, by in commit.corrected}
         values = [{"deployment": name, "revision": by, "last": now.last} for name, by in active]
         self.execute(_ACTIVITY, values)
 
