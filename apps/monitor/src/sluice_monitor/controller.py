@@ -14,6 +14,7 @@ from sluice_core.controller.metadata import is_deleted, is_restoring
 from sluice_kube.errors import AlreadyExistsError, ConflictError, SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import (
+    INCIDENT,
     MODEL_DEPLOYMENT,
     TRAINING_RUN,
     Kind,
@@ -25,7 +26,8 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 
 from sluice_monitor.deployment import list_ledger_revisions
-from sluice_monitor.reconciler import Reconciler, Watched
+from sluice_monitor.incident_log import close_orphan
+from sluice_monitor.reconciler import RELIST_POLLS, Reconciler, Watched
 from sluice_monitor.retraining.retrainer import Retrainer
 from sluice_monitor.runbook import RUNBOOK
 from sluice_monitor.skew.skew_watcher import SkewResources
@@ -73,6 +75,7 @@ class MonitorController:
         self._poll = Poll(now=clock(), uptime=0, activity={})
         self._failures: dict[str, str] = {}
         self._seen: object = None
+        self._swept: object = None
         self._quiet_passes = 0
         self._stop = threading.Event()
         self._skew = SkewResources(settings.feature_sources)
@@ -121,11 +124,22 @@ class MonitorController:
             key = namespace_of(body), name_of(body)
             with self._log_failure("/".join(key)):
                 self._reconcilers[uid].reconcile(body, runs[key], self._poll)
+        with self._log_failure("Incidents of deleted deployments"):
+            self._close_orphans({(namespace_of(one), name_of(one)) for one in listed})
         self.last_pass_at = self._clock()
 
     def snapshot(self) -> tuple[Watched, ...]:
         """Return the latest result for each deployment."""
         return tuple(filter(None, (one.watched for one in self._reconcilers.values())))
+
+    def _close_orphans(self, existing: set[tuple[str, str]]) -> None:
+        """List the incidents after each change of the deployments, and at times for new notes."""
+        moment = existing, self._poll.uptime // (RELIST_POLLS * self._settings.poll_seconds)
+        for body in self._list(INCIDENT) if moment != self._swept else ():
+            if (namespace_of(body), body["spec"].get("deployment")) not in existing:
+                with self._log_failure(f"Incident {name_of(body)}"):
+                    close_orphan(self._api, body, self._poll.now)
+        self._swept = moment
 
     def _choose_pause(self) -> float:
         """Return the seconds until the next pass. A backlog is read without a pause."""

@@ -5,12 +5,20 @@ Incidents are numbered, so only one of two monitors can open the next.
 
 import logging
 from dataclasses import replace
+from datetime import datetime
 from typing import Final
 
-from sluice_core.api.incident import Incident, IncidentState, IncidentStatus
+from sluice_core.api.incident import (
+    MAX_ENTRIES,
+    Incident,
+    IncidentState,
+    IncidentStatus,
+    TimelineEntry,
+)
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, MODEL_DEPLOYMENT, Object, namespace_of
 
+from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation, advance, list_uncovered, settle
 
@@ -96,6 +104,25 @@ class IncidentLog:
         for entry in status.timeline[len(incident.status.timeline) :]:
             _log.warning("Incident %s %s: %s", incident.metadata.name, entry.reason, entry.message)
         return written
+
+
+def close_orphan(api: KubernetesApi, body: Object, now: datetime) -> None:
+    """Close the incident of a deleted deployment, which local mode keeps, and take its actions."""
+    incident = Incident.model_validate(body)
+    status = incident.status
+    if not status.closed_at:
+        entry = TimelineEntry(at=now, reason="Unwatched", message="The deployment was deleted")
+        closed = {"state": IncidentState.CLOSED, "closed_at": now, "resolution": entry.reason}
+        status = status.model_copy(
+            update=closed | {"timeline": (*status.timeline, entry)[-MAX_ENTRIES:]}
+        )
+    absent = Deployment.from_object({"metadata": body["metadata"], "spec": {}})
+    seen = Observation(deployment=absent, found=Assessment(findings=()), now=now)
+    status = settle(incident.model_copy(update={"status": status}), seen)
+    # A listing omits a corrupt deployment, for which this raises an error.
+    key = namespace_of(body), incident.spec.deployment
+    if status != incident.status and api.get(MODEL_DEPLOYMENT, *key) is None:
+        api.replace_status(INCIDENT, {**body, "status": status.to_dict()})
 
 
 def _parse(body: Object | None) -> Incident | None:
