@@ -206,14 +206,11 @@ class Forecaster:
         }
 
     def _has_lower_bound(self) -> bool:
-        """Return whether an awaited gate receives samples, and is known to need more."""
-        return all(map(self._is_counting, self._waits)) and any(
-            self._arrivals[name].rate
-            and (
-                wait["samples"] < wait["minSamples"]
-                or "days" in wait
-                or self._count_missing(name, self.status.step, 0)
-            )
+        """Return whether all awaited gates receive samples, and one is known to need more."""
+        return all(self._is_counting(k) and self._arrivals[k].rate for k in self._waits) and any(
+            wait["samples"] < wait["minSamples"]
+            or "days" in wait
+            or self._count_missing(name, self.status.step, 0)
             for name, wait in self._waits.items()
         )
 

@@ -167,3 +167,12 @@ def test_corrections_an_outage_and_an_earlier_clock_keep_the_rate(samples, share
     before = GateArrivals(samples=50, first_at=START, last_at=START, rate=2, window=30)
     after = add_arrivals(before, samples, share, START + hours * HOUR)
     assert (after.rate, after.samples) == (2, samples)
+
+
+@pytest.mark.slow
+def test_there_is_no_estimate_while_one_awaited_gate_receives_nothing(tmp_path):
+    laptop = create(tmp_path, 0, 20).wants("1", Behaviour(error_rate=0)).until(Phase.HEALTHY)
+    laptop.world.traffic = replace(laptop.world.traffic, label_delay=timedelta(days=1))
+    steps = [SHADOW[0], {"analysis": {"gates": ["quality", "errors"]}}, CANARY[0]]
+    start(laptop, "2", Behaviour(error_rate=0), steps, [QUALITY, SLO | {"minSamples": 2000}]).run(2)
+    assert summarize_rollout(advance(laptop, 20)).estimate == ""
