@@ -26,12 +26,12 @@ def start(laptop: SimulatedLaptop, version: str, behaviour: Behaviour, steps, ga
 
 
 @contextmanager
-def reconcile_in_background(laptop: SimulatedLaptop) -> Iterator[None]:
+def reconcile_in_background(laptop: SimulatedLaptop, pause: float = 0.02) -> Iterator[None]:
     """Process actions like a running installation, whose clock stands still."""
     stopped = Event()
 
     def reconcile():
-        while not stopped.wait(0.02):
+        while not stopped.wait(pause):
             laptop.seconds += 0.1
             laptop.look()
 

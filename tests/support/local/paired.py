@@ -28,16 +28,16 @@ REPORT = {"rollback": {"bake": "0s", "onLateHarm": "Report"}}
 """Keeps a model whose harm is proven after its promotion."""
 
 
-def build_pairs(threshold=0.5, *, is_corrected=False):
+def build_pairs(threshold=0.5, *, is_corrected=False, rows=ROWS):
     """Stable flags scores above 0.5. Corrections show that the candidate has missed many rows."""
     rng = np.random.default_rng(1)
-    scores = np.tile(rng.beta(0.2, 2, ROWS), (2, 1))
-    truth = rng.random(ROWS) < scores[0]
+    scores = np.tile(rng.beta(0.2, 2, rows), (2, 1))
+    truth = rng.random(rows) < scores[0]
     flags = scores > [[0.5], [threshold]]
-    missed = flags[0] & (rng.random(ROWS) < 0.3 * is_corrected)
+    missed = flags[0] & (rng.random(rows) < 0.3 * is_corrected)
     flags[1] ^= missed | np.roll(missed, 1)
     return SimulatedPairs(
-        times=_STARTUP_SECONDS + np.arange(ROWS) // ROWS_PER_SECOND,
+        times=_STARTUP_SECONDS + np.arange(rows) // ROWS_PER_SECOND,
         predictions=np.where(flags, "1", "0"),
         confidences=np.where(flags, scores, 1 - scores),
         labels=np.where(truth, "1", "0"),

@@ -16,22 +16,26 @@ from sluice.errors import NotFoundError
 from sluice.services.audit_trail import questions
 from sluice.services.audit_trail.browsing import archive_dossier, read_entry_page
 from sluice.services.audit_trail.trail import AuditSource
+from sluice.services.installation.local.apply import apply_all
 from sluice.services.installation.target import Target
 from sluice_console.app import create_app
 from sluice_console.links import Links
 from sluice_console.login import SecretLogin
 from sluice_console.screens import audit
 from sluice_console.server import serve_app
+from sluice_core.api.load import Documents
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
+from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT
 from sluice_ledger.audit import AuditEvent, AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
 from support.console.client import Html, open_console
-from support.local.audited import AuditedLaptop
+from support.ledger.rows import answered
+from support.local.audited import AuditedLaptop, digest_of, pinned
 from support.local.audited_site import build_site, continue_at, copy_site
-from support.local.simulated import NAME
-from support.rollout.clearance import OWNER, VALIDATOR
+from support.local.simulated import NAME, uri
+from support.rollout.clearance import OWNER, VALIDATOR, policy_body
 
 PAGE = f"/deployments/default/{NAME}/history"
 
@@ -247,3 +251,69 @@ def test_a_confined_source_has_nothing_of_other_namespaces(site):
     assert {one.namespace for one in entries} == {"default"}
     with ZipFile(io.BytesIO(archive_dossier(confined, NAME))) as archive:
         assert not any(b"foreign" in archive.read(one) for one in archive.namelist())
+
+
+def test_the_log_of_a_model_without_a_digest_has_its_rollout(site, console):
+    laptop = continue_at(site)
+    laptop.home.objects.delete(GOVERNANCE_POLICY, "", policy_body()["metadata"]["name"])
+    registered = AuditEvent(
+        id="registered",
+        time=laptop.now,
+        kind=AuditKind.REGISTRATION,
+        namespace="default",
+        digest=digest_of("3"),
+        data={"uri": uri("3")},
+    )
+    with SqliteLedger(laptop.ledger_file) as ledger:
+        ledger.append_audit([registered])
+    candidate = laptop.wants("3").run(1).until(Phase.PROGRESSING).status.candidate
+    laptop.home.ask(NAME, ActionVerb.ABORT, candidate.name, "Too slow")
+    laptop.until(Phase.ROLLED_BACK).run(2)
+    source, wanted = AuditSource(target=Target()), questions.EntryFilter(model="churn/3")
+    entries = questions.read_entries(source, wanted)
+    kinds = {"registration", "deployment", "traffic", "action", "verdict"}
+    assert {one.kind for one in entries} == kinds
+    first = read_entry_page(source, replace(wanted, limit=3))
+    rest = read_entry_page(source, replace(wanted, limit=50), first.older)
+    assert ([*first.entries, *rest.entries], rest.older) == (entries[::-1], None)
+    assert "Month end" not in console.read("/audit?question=log&model=churn/3")["answer"]
+
+
+@pytest.mark.usefixtures("console")
+def test_a_later_shadow_does_not_change_since_when_stable_serves(tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice").deploy("2").until_stable("2").run(2)
+    source = AuditSource(target=Target())
+    (before,) = questions.trace_model(source, "churn/2").deployments
+    steps = [{"mirror": {"percent": 100}}, {"pause": {}}, {"setWeight": 100}]
+    laptop.deploy("3", strategy={"type": "Canary", "steps": steps}).run(6)
+    (after,) = questions.trace_model(source, "churn/2").deployments
+    assert (laptop.status.mirror, after.since) == (100, before.since)
+
+
+def test_a_rejection_names_its_model_after_another_one_is_applied(site, console):
+    laptop = continue_at(site).deploy("3").run(2)
+    laptop.decide("3", VALIDATOR, "Validator", "Reject")
+    laptop.run(2).deploy("4").run(2)
+    assert "Reject as Validator churn/3" in console.read(PAGE)["activities"]
+    assert "Reject churn/3 " in console.read("/audit?question=log&kind=approval")["answer"]
+
+
+def test_a_request_names_who_applied_and_released_its_model(console, tmp_path, monkeypatch):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice").deploy("1").until_stable("1")
+    laptop.world.behaviours[uri("2")] = laptop.world.behaviours[uri("1")]
+    monkeypatch.setenv("SLUICE_ACTOR", "ann")
+    list(apply_all(laptop.home, Documents(deployments=(pinned("2"),))))
+    name = laptop.run(1).until(Phase.PROGRESSING).status.candidate.name
+    monkeypatch.setenv("SLUICE_ACTOR", "bob")
+    laptop.home.ask(NAME, ActionVerb.PROMOTE_FULL, name, "Month end")
+    laptop.until_stable("2").run(2)
+    with SqliteLedger(laptop.ledger_file) as ledger:
+        ledger.append_predictions([answered("r2", name, at=laptop.now.timestamp())])
+    answer = console.read("/audit?question=request&id=r2")["answer"]
+    assert "eleased by ann (apply), bob (PromoteFull)" in answer
+    body = laptop.home.rollouts.find(NAME)  # as retraining changes the model
+    body["spec"]["model"] = pinned("3").to_dict()["spec"]["model"]
+    laptop.home.objects.replace(MODEL_DEPLOYMENT, body)
+    (later,) = questions.trace_model(AuditSource(target=Target()), digest_of("2")).deployments
+    assert later.models[0].released_by == ("ann (apply)", "bob (PromoteFull)")
+    assert "appliedBy" not in laptop.run(2).read_log(AuditKind.DEPLOYMENT)[-1].data

@@ -5,6 +5,7 @@ import json
 import re
 import shlex
 import shutil
+from dataclasses import replace
 
 import pytest
 from sluice.services.features import overview
@@ -310,3 +311,23 @@ def test_an_error_page_shows_the_hint_apart_from_the_cause(home, client):
     page = Html(client.get("/incidents/default/churn-1"))
     assert "spec.deployment" in page["cause"]
     assert ("correct" in page["hint"], "correct" in page["cause"]) == (True, False)
+
+
+@pytest.mark.slow
+def test_a_view_without_a_maximum_age_is_not_called_fresh(shop, monkeypatch):
+    list_rows = overview.list_view_rows
+
+    def without_limits(*found):
+        for row in list_rows(*found):
+            yield replace(row, warnings=[], view=replace(row.view, state="ok", max_lag=None))
+
+    monkeypatch.setattr(overview, "list_view_rows", lambda *found: list(without_limits(*found)))
+    with open_console(Target(home=shop.root)) as client:
+        assert "may be outdated" in client.read("/features")["conclusion"]
+
+
+def test_an_incident_links_to_its_runbook_and_names_an_ended_alarm(home, client):
+    timeline = [{"at": hours_ago(1), "reason": "AnswerDriftEnded", "message": "It has ended"}]
+    write_incident(home.objects, runbook="https://wiki.example/drift", timeline=timeline)
+    assert "Prediction drift: alarm ended" in client.read(INCIDENT_PAGE)["timeline"]
+    assert 'href="https://wiki.example/drift"' in client.get(INCIDENT_PAGE).text

@@ -7,6 +7,9 @@ from copy import deepcopy
 import pytest
 from sluice.services.demo.workspace import reserve_folder
 from sluice.services.installation.target import Target
+from sluice.services.rollouts.next_action import choose_action
+from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.view import build_view
 from sluice_console.screens.overview import FINDINGS_PER_PAGE, ROWS_PER_PAGE
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
 from sluice_operator.local_mode.lock import hold_lock
@@ -195,3 +198,38 @@ def test_a_missing_state_directory_is_named_and_not_created(tmp_path):
     assert f"There is no state directory at {tmp_path / 'none'}" in text
     assert "sluice console -n NAMESPACE" in text
     assert not (tmp_path / "none").exists()
+
+
+def add_condition(body, kind, reason, message):
+    changed = deepcopy(body)
+    condition = {"type": kind, "status": "False", "reason": reason, "message": message}
+    changed["status"]["conditions"].append(condition)
+    return changed
+
+
+@pytest.mark.parametrize("state", ["Open", "Closed"])
+def test_an_alarm_is_listed_once_even_after_its_incident_was_closed(fleet, tmp_path, state):
+    body = add_condition(fleet["demand"], "MonitorOk", "Alarm", "Accuracy is 0.42")
+    with serve(tmp_path, [body], [build_incident("demand", state=state)]) as (console, _):
+        page, rollout = console.read("/"), console.get("/deployments/default/demand").text
+    assert page["needs-you"].startswith("Needs you 1 ")
+    assert ("Accuracy is 0.42" in page["findings"]) is (state == "Closed")
+    assert "notice good" not in rollout
+
+
+def test_a_problem_with_the_labels_of_a_namespace_is_listed_once(fleet, tmp_path):
+    problem = "LabelsOnTime", "ImportFailed", "The import of labels from a.csv failed"
+    bodies = [add_condition(fleet[name], *problem) for name in ("demand", "ranking")]
+    with serve(tmp_path, bodies) as (console, _):
+        assert console.read("/")["findings"].count("a.csv") == 1
+
+
+def test_failing_requests_lead_to_the_error_in_a_response(fleet, tmp_path):
+    body = deepcopy(fleet["demand"])
+    (ready,) = (one for one in body["status"]["conditions"] if one["type"] == "Ready")
+    ready |= {"status": "False", "reason": "RequestsFailing", "message": "It failed 20 (5xx)"}
+    with serve(tmp_path, [body]) as (console, _):
+        status = console.read("/deployments/default/demand")["status"]
+    assert all(one in status for one in ("stale feature view", "sluice ask demand"))
+    action = choose_action(Snapshot(body=body, view=build_view(body)), (), ())
+    assert action.words == ("ask", "demand")

@@ -70,3 +70,8 @@ def test_a_missing_percentage_is_not_zero():
 def test_an_age_has_the_exact_time_as_its_tooltip():
     age = format_age("2026-01-01T13:00:00+01:00", datetime(2026, 1, 1, 12, 5, tzinfo=UTC))
     assert 'title="2026-01-01 12:00:00 UTC">5 minutes ago<' in age
+
+
+def test_a_band_of_one_point_has_a_width():
+    chart = Chart(title="t", bands=[Band(label="b", points=[(0, None, None), (1, 0, 1)])])
+    assert len(set(re.findall(r"[ML](\S+) ", find_path(chart, "band")))) == 2

@@ -138,6 +138,7 @@ class Session:
             "model": model.uri or "-",
             "digest": model.digest or "not recorded",
             "traffic": self.words.format_traffic(deployment),
+            "released by": ", ".join(model.released_by) or "not recorded",
             "approved by": wording.format_approvers(model),
             **dict(wording.format_settings(model.settings)),
         }

@@ -98,7 +98,10 @@ class Rollout:
     @public
     def history(self) -> tuple[Attempt, ...]:
         """Return the deployment's finished attempts, oldest first."""
-        return build_history(self._read())
+        from sluice.services.rollouts.status import open_rollouts
+        from sluice.services.rollouts.undos import read_history
+
+        return build_history(read_history(open_rollouts(self._target), self._read()))
 
     @public
     def explain(

@@ -1,6 +1,6 @@
 """The values that describe a rollout: its status, attempts, explanation and plan."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from html import escape
@@ -169,6 +169,7 @@ class Attempt:
         number: The number of the attempt, for `Rollout.explain`.
         model: The URI of the model.
         outcome: `Promoted`, `RolledBack`, `Superseded`, `Reverted`, `Undone` or `Withdrawn`.
+            It is `Restored` if an undo has made the model stable again.
         cause: Why the attempt ended.
         peak_weight: The highest percentage of the traffic that the model received.
         ended_at: When the attempt ended.
@@ -182,7 +183,7 @@ class Attempt:
     ended_at: datetime = field(repr=False)
 
 
-def build_history(body: Mapping[str, Any]) -> tuple[Attempt, ...]:
+def build_history(history: Iterable[Mapping[str, Any]]) -> tuple[Attempt, ...]:
     """Return the finished attempts of a ModelDeployment."""
     from sluice_base.masking import hide_passwords
 
@@ -195,7 +196,7 @@ def build_history(body: Mapping[str, Any]) -> tuple[Attempt, ...]:
             peak_weight=past["peakWeight"],
             ended_at=datetime.fromisoformat(past["endedAt"]),
         )
-        for past in (body.get("status") or {}).get("history", ())
+        for past in history
     )
 
 

@@ -149,14 +149,18 @@ def _trace_line(line: Line, x: Scale, y: Scale) -> tuple[str, list[tuple[float, 
 
 
 def _trace_band(band: Band, x: Scale, y: Scale) -> str:
-    outlines = (
-        [(at, high) for at, _, high in run] + [(at, low) for at, low, _ in reversed(run)]
-        for run in _list_runs(band.points)
-    )
-    return "".join(
-        f"M{'L'.join(f'{x.place(at)} {_flip(y, value)}' for at, value in outline)}Z"
-        for outline in outlines
-    )
+    """Return a band's path. A point between two gaps becomes a narrow bar."""
+    path = []
+    for run in _list_runs(band.points):
+        placed = [(x.place(at), low, high) for at, low, high in run]
+        if len(placed) == 1:
+            ((at, low, high),) = placed
+            placed = [(round(at + side, 2), low, high) for side in (-1, 1)]
+        outline = [(at, high) for at, _, high in placed] + [
+            (at, low) for at, low, _ in placed[::-1]
+        ]
+        path.append(f"M{'L'.join(f'{at} {_flip(y, value)}' for at, value in outline)}Z")
+    return "".join(path)
 
 
 def _list_runs(points: Sequence[Any]) -> list[list[Any]]:

@@ -72,8 +72,8 @@ def _locate(finding: Finding) -> str:
     match finding.screen:
         case "incident":
             return build_link("incidents", finding.namespace, finding.key)
-        case "approval":
-            return build_link(*deployment, "approval")
+        case "approval" | "monitor":
+            return build_link(*deployment, finding.screen)
         case "stable approval":
             return build_link(*deployment, "approval", model="stable")
         case _:

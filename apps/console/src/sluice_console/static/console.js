@@ -122,6 +122,9 @@ function tick() {
 }
 
 document.documentElement.classList.add("scripted");
+// The Back button must return to this item, although its address may mean "the next one".
+const address = main.querySelector("[data-address]")?.dataset.address;
+if (address) history.replaceState(null, "", address);
 if (interval) {
   setInterval(tick, 200);
   toggle.hidden = false;

@@ -16,7 +16,7 @@ from sluice_core.api.approval import ApprovalDecision
 from sluice_core.api.governance import PolicySpec
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.controller.metadata import generation
+from sluice_core.controller.metadata import find_author, generation
 from sluice_core.governance.settings import list_changes, select_settings
 from sluice_core.message import get_code
 from sluice_core.phase import IDLE_PHASES, Outcome, show_log_outcome
@@ -46,6 +46,8 @@ def build_deployment_event(
     plain["model"]["uri"] = hide_passwords(spec.model.uri)
     plain["model"].get("request", {}).pop("example", None)  # personal data could never be erased
     data = {"uid": uid, "generation": generation(body), **plain.get("governance", {})}
+    if author := find_author(body, spec.model.uri):
+        data["appliedBy"] = author
     held: Plain = {}
     if governed.status and (settings := governed.status.settings):
         requested = select_settings(spec.to_dict())

@@ -1,12 +1,30 @@
 """Metadata of a ModelDeployment: generation, deletion and finalizers."""
 
+import hashlib
+
 from sluice_kube.interface import Plain
 from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object
 
 RESTORING_ANNOTATION = "sluice.dev/restoring"
 """Set by `sluice backup restore` until a deployment's status and records are restored."""
+AUTHOR_ANNOTATION = "sluice.dev/applied-by"
 VELERO_LABEL = "velero.io/restore-name"
 """Set by Velero on each object that it restores. By default, it does not restore the status."""
+
+
+def describe_author(user: str, uri: str) -> Plain:
+    """Return the annotation that names who has applied a model. It is not authenticated."""
+    return {AUTHOR_ANNOTATION: f"{_hash(uri)} {user}"}
+
+
+def find_author(body: Object, uri: str) -> str:
+    """Return who has applied a model, or "" if the annotation is missing or names another model."""
+    key, _, user = body["metadata"].get("annotations", {}).get(AUTHOR_ANNOTATION, "").partition(" ")
+    return str(user) if key == _hash(uri) else ""
+
+
+def _hash(uri: str) -> str:
+    return hashlib.sha256(uri.encode()).hexdigest()[:12]
 
 
 def generation(body: Object) -> int:

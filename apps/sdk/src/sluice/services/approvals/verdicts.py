@@ -32,7 +32,7 @@ def list_verdicts(status: Object, model: Model) -> Iterator[RolloutVerdict]:
             summary = f"The result was {outcome}{describe_reason(past, status)}."
         elif past["outcome"] in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
             reason = describe_reason(past, status)
-            summary = f"It was rolled back{reason}. {describe_exposure(past)}"
+            summary = f"It was rolled back{reason}. {describe_exposure(past, None)}"
         yield RolloutVerdict(
             attempt=past["number"],
             outcome=past["outcome"],

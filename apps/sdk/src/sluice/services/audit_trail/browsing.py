@@ -1,8 +1,8 @@
 """Access to one namespace's part of the audit log, for users who have no token of the ledger."""
 
 import io
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import UTC
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -13,7 +13,8 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit import AuditEntry, AuditKind
 
 from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
-from sluice.services.audit_trail.questions import EntryFilter, build_query
+from sluice.services.audit_trail.history import name_digests
+from sluice.services.audit_trail.questions import EntryFilter, build_query, select_entries
 from sluice.services.audit_trail.results import AuditGap
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.installation.access import Right
@@ -34,6 +35,8 @@ class EntryPage:
     older: int | None
     """The cursor of the next page, if there is one."""
     gaps: Sequence[AuditGap]
+    models: Mapping[str, str]
+    """The name of each digest's model."""
 
 
 def confine(target: Target) -> AuditSource:
@@ -53,12 +56,20 @@ def can_read_whole_log(target: Target) -> bool:
 def read_entry_page(source: AuditSource, wanted: EntryFilter, cursor: int = 0) -> EntryPage:
     """Return up to `wanted.limit` entries, starting at the cursor of an earlier page."""
     with open_trail(source) as trail:
-        query = build_query(trail, wanted)
-        page = trail.ledger.read_audit(query, cursor) if trail.ledger else None
+        entries: Sequence[AuditEntry]
+        if wanted.model or trail.ledger is None:
+            found = select_entries(trail, replace(wanted, limit=0), cursor)
+            entries = found[: wanted.limit or None]
+            older = next((one.sequence for one in found[len(entries) :]), None)
+        else:
+            page = trail.ledger.read_audit(build_query(wanted), cursor)
+            entries, older = page.entries, page.cursor if page.more and page.cursor else None
         gaps = trail.list_gaps(wanted.since, wanted.until)
+        models = name_digests(one for each in trail.histories.values() for one in each.entries)
     return EntryPage(
-        entries=page.entries if page else (),
-        older=page.cursor if page and page.more and page.cursor else None,
+        entries=entries,
+        older=older,
+        models=models,
         gaps=[one for one in gaps if not wanted.name or one.deployment in {"", wanted.name}],
     )
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import cached_property, partial
-from itertools import accumulate, pairwise
+from itertools import accumulate, pairwise, takewhile
 from operator import attrgetter
 from typing import Any
 
@@ -15,6 +15,8 @@ from sluice_core.api.status import StableState
 from sluice_core.governance.approvals import identify_person
 from sluice_core.governance.assessment import POLICY_UNREADABLE
 from sluice_core.governance.settings import select_settings
+from sluice_core.model_name import format_model
+from sluice_core.types import ActionVerb
 from sluice_ledger.audit import AuditEntry, AuditKind
 
 from sluice.services.audit_trail.results import (
@@ -31,12 +33,22 @@ FindOrigin = Callable[[str, str], tuple[str, RecordedTraining | None]]
 COUNTED = "counted"
 RESPONSE_SETTINGS = ("outputs", "fallback", "governance.featureSources")
 _NOT_LOADED = {"role": "", "weight": 0, "mirror": 0}
+_RELEASING = frozenset(ActionVerb) - {ActionVerb.PAUSE, ActionVerb.ABORT, ActionVerb.UNDO}
+_Steps = defaultdict[str, list[tuple[datetime, str]]]
 _TIME, _SEQUENCE = attrgetter("time"), attrgetter("sequence")
 
 
 def order(entry: AuditEntry) -> tuple[datetime, int]:
     """Return the sort key of an entry. A late delivery can arrive after newer events."""
     return entry.time, entry.sequence
+
+
+def name_digests(entries: Iterable[AuditEntry]) -> dict[str, str]:
+    """Return the model that a spec has named with each digest."""
+    specs = (one for one in entries if one.kind == AuditKind.DEPLOYMENT and one.data.get("spec"))
+    return {
+        one.digest: format_model(one.data["spec"]["model"]["uri"]) for one in specs if one.digest
+    }
 
 
 def find_last(entries: Sequence[AuditEntry], time: datetime) -> AuditEntry | None:
@@ -123,11 +135,15 @@ class DeploymentHistory:
 
     def describe_revision(self, revision: Plain, time: datetime) -> AuditedDeployment:
         """Return the deployment with only one revision, in the role that it had at a time."""
+        first, share = None, list[Plain]()
+        for entry in takewhile(lambda one: one.time <= time, self._list_changes()):
+            own = [one for one in _list_shares(entry) if one["revision"] == revision["revision"]]
+            first, share = first if own == share else entry, own
         found = next(self.list_periods(Period(time, time)), None)
-        for model in found.models if found else ():
-            if found and model.revision == revision["revision"]:
-                return replace(found, models=(model,))
-        return self.describe(time, [{**revision, **_NOT_LOADED}])
+        if not (found and first and share):
+            return self.describe(time, [{**revision, **_NOT_LOADED}])
+        models = tuple(one for one in found.models if one.revision == revision["revision"])
+        return replace(found, models=models, since=first.time, entry=first.sequence)
 
     def describe_last_use(self, revision: Plain, now: datetime) -> AuditedDeployment:
         """Like `describe_revision`, but a retired revision is described as of its last moment."""
@@ -192,11 +208,32 @@ class DeploymentHistory:
             weight=revision.get("weight", 0),
             mirror=revision.get("mirror", 0),
             approvers=tuple(dict.fromkeys(one.by for one in counted)),
+            released_by=self._list_releasers(revision, time),
             decisions=decisions,
             requirements=self._find_requirements(digest, time, revision.get("role", "")),
             training=training,
             settings=self.find_settings(revision["revision"], time),
         )
+
+    def _list_releasers(self, revision: Plain, time: datetime) -> tuple[str, ...]:
+        """Return who applied a revision's model, and whose actions advanced its rollout."""
+        authors, actions = self._releases
+        steps = (*authors.get(revision["uri"], ()), *actions.get(revision["revision"], ()))
+        return tuple(dict.fromkeys(text for at, text in sorted(steps) if at <= time))
+
+    @cached_property
+    def _releases(self) -> tuple[_Steps, _Steps]:
+        """The authors by URI, and the actions by revision."""
+        authors, actions, last = _Steps(list), _Steps(list), None
+        for one in self._specs:
+            uri = one.data["spec"].get("model", {}).get("uri")
+            if uri != last and (by := one.data.get("appliedBy")):
+                authors[uri].append((one.time, f"{by} (apply)"))
+            last = uri
+        for one in self.select(AuditKind.ACTION):
+            if one.data.get("state") == "Done" and (verb := one.data.get("verb")) in _RELEASING:
+                actions[one.data["revision"]].append((one.time, f"{one.actor} ({verb})"))
+        return authors, actions
 
     def find_settings(self, revision: str, time: datetime) -> Plain:
         """Return the settings that could change a revision's responses at a time."""

@@ -162,11 +162,36 @@ def read_entries(source: AuditSource, wanted: EntryFilter) -> list[AuditEntry]:
         InvalidInputError: A kind is unknown.
     """
     with open_trail(source) as trail:
-        return trail.read(build_query(trail, wanted))[::-1]
+        return select_entries(trail, wanted)[::-1]
 
 
-def build_query(trail: AuditTrail, wanted: EntryFilter) -> AuditQuery:
-    """Return the query for the matching entries, newest first.
+def select_entries(trail: AuditTrail, wanted: EntryFilter, cursor: int = 0) -> list[AuditEntry]:
+    """Return the matching entries, newest first. A cursor is the first sequence number to return.
+
+    Raises:
+        InvalidInputError: A kind is unknown.
+    """
+    query = build_query(wanted)
+    if not wanted.model:
+        return trail.read(query)
+    # Actions have no digest, and neither has any entry of a model that was deployed without one.
+    digest = resolve_model(trail, wanted.model)
+    loaded = (one for history in trail.histories.values() for one in history.revisions)
+    own = [one for one in loaded if trail.find_origin(one["digest"], one["uri"])[0] == digest]
+    revisions = {one["revision"] for one in own}
+
+    def is_about_model(entry: AuditEntry) -> bool:
+        named = {one.get("revision") for one in (entry.data, *entry.data.get("revisions", ()))}
+        uri = (entry.data.get("spec") or {}).get("model", {}).get("uri", "")
+        found = trail.find_origin(entry.digest, uri)[0] if uri else entry.digest
+        return found == digest or not revisions.isdisjoint(named)
+
+    entries = filter(is_about_model, trail.read(replace(query, limit=None)))
+    return [one for one in entries if not cursor or one.sequence <= cursor][: query.limit]
+
+
+def build_query(wanted: EntryFilter) -> AuditQuery:
+    """Return the query for all filters but the model, newest first.
 
     Raises:
         InvalidInputError: A kind is unknown.
@@ -179,7 +204,6 @@ def build_query(trail: AuditTrail, wanted: EntryFilter) -> AuditQuery:
         )
     return AuditQuery(
         deployment=wanted.name,
-        digest=resolve_model(trail, wanted.model) if wanted.model else "",
         kinds=tuple(map(AuditKind, wanted.kinds)),
         since=wanted.since,
         until=wanted.until,

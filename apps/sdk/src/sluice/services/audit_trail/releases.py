@@ -14,13 +14,14 @@ from sluice_ledger.audit import AuditEntry, AuditKind
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
 
-from sluice.services.audit_trail.history import DeploymentHistory
+from sluice.services.audit_trail.history import DeploymentHistory, name_digests
 from sluice.services.audit_trail.results import AuditGap, RecordedTraining
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.audit_trail.wording import shorten
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import build_current_view, open_rollouts
+from sluice.services.rollouts.undos import read_history
 from sluice.services.rollouts.view import RolloutView
 
 Plain = Mapping[str, Any]
@@ -105,6 +106,8 @@ def read_releases(target: Target, name: str) -> Releases:
     view = build_current_view(target, body)
     if view.get("logOnly"):
         status = {**status, "history": list(map(_show_recommendation, status.get("history", ())))}
+    else:
+        status = {**status, "history": read_history(rollouts, body)}
     attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
     objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))
     mine = (one for one in objects if (one.get("spec") or {}).get("target") == name)
@@ -112,7 +115,7 @@ def read_releases(target: Target, name: str) -> Releases:
         view=view,
         stable=_to_version(status["stable"]) if status.get("stable") else None,
         attempts=attempts,
-        activities=_sort(_describe_object(one, attempts) for one in mine),
+        activities=_sort(_describe_object(one, _name_attempts(attempts)) for one in mine),
     )
 
 
@@ -130,7 +133,8 @@ def add_logged_past(releases: Releases, source: AuditSource) -> Releases:
         models = {one.model for one in ordered}
         origins = {one: trail.find_origin(one.digest, one.uri)[1] for one in models}
         gaps = trail.list_gaps(None, None)
-    logged = (_describe_entry(one, ordered) for one in history.entries if one.kind in _OF_PEOPLE)
+    names = name_digests(history.entries) | _name_attempts(ordered)
+    logged = (_describe_entry(one, names) for one in history.entries if one.kind in _OF_PEOPLE)
     return replace(
         releases,
         attempts=ordered,
@@ -214,21 +218,24 @@ def _list_periods(history: DeploymentHistory) -> list[StablePeriod]:
     return periods
 
 
-def _describe_object(body: Object, attempts: Sequence[Attempt]) -> Activity:
+def _name_attempts(attempts: Iterable[Attempt]) -> dict[str, str]:
+    return {one.model.digest: one.model.name for one in attempts if one.model.digest}
+
+
+def _describe_object(body: Object, names: Mapping[str, str]) -> Activity:
     metadata, facts = body["metadata"], {**body["spec"], **(body.get("status") or {})}
     time = datetime.fromisoformat(facts.get("at") or metadata["creationTimestamp"])
-    return _describe(metadata["uid"], time, facts, attempts)
+    return _describe(metadata["uid"], time, facts, names)
 
 
-def _describe_entry(entry: AuditEntry, attempts: Sequence[Attempt]) -> Activity:
+def _describe_entry(entry: AuditEntry, names: Mapping[str, str]) -> Activity:
     facts = {**entry.data, "by": entry.actor, "digest": entry.digest}
-    activity = _describe(entry.id, entry.time, facts, attempts)
+    activity = _describe(entry.id, entry.time, facts, names)
     return replace(activity, what="Redacted") if entry.is_redacted else activity
 
 
-def _describe(uid: str, time: datetime, facts: Plain, attempts: Sequence[Attempt]) -> Activity:
+def _describe(uid: str, time: datetime, facts: Plain, names: Mapping[str, str]) -> Activity:
     digest, role = facts.get("digest", ""), facts.get("role")
-    names = (one.model.name for one in attempts if digest and one.model.digest == digest)
     what = facts.get("verb") or facts.get("decision") or "Unknown action"
     problem = facts.get("message", "")
     if "verb" in facts:
@@ -239,7 +246,7 @@ def _describe(uid: str, time: datetime, facts: Plain, attempts: Sequence[Attempt
         time=time,
         by=facts.get("by", ""),
         what=f"{what} as {role}" if role else what,
-        model=facts.get("model") or facts.get("revision") or next(names, shorten(digest)),
+        model=facts.get("model") or facts.get("revision") or names.get(digest, shorten(digest)),
         reason=facts.get("reason", ""),
         problem=problem,
     )

@@ -98,6 +98,7 @@ class AuditedModel:
         weight: Its percentage of requests.
         mirror: The percentage of requests that it got a copy of.
         approvers: The people whose approvals the operator counted.
+        released_by: Who applied it in local mode, and whose actions advanced its rollout.
         decisions: Its approvals, rejections, revocations and overrides.
         requirements: The `name`, `met` and `message` of each requirement of its risk class. For a
             model that was promoted under a policy, they are those at its promotion.
@@ -118,6 +119,7 @@ class AuditedModel:
     requirements: tuple[Mapping[str, Any], ...] = ()
     training: RecordedTraining | None = None
     settings: Mapping[str, Any] = field(default_factory=dict)
+    released_by: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

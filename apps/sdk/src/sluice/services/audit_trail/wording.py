@@ -1,7 +1,7 @@
 """Describes entries and results in words, for the terminal and the dossier."""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from typing import Any, Final
@@ -12,7 +12,7 @@ from sluice_core.model_name import EXTERNAL_PREFIX
 from sluice_core.text import format_count
 from sluice_ledger.audit import AuditEntry, AuditKind
 
-from sluice.services.audit_trail.history import RESPONSE_SETTINGS
+from sluice.services.audit_trail.history import RESPONSE_SETTINGS, name_digests
 from sluice.services.audit_trail.results import (
     AuditedDeployment,
     AuditedModel,
@@ -95,12 +95,19 @@ class Wording:
             for one in exceptions
         ]
 
-    def format_entries(self, entries: Iterable[AuditEntry]) -> list[Row]:
-        """Return the rows for `ENTRY_HEAD`."""
+    def format_entries(
+        self, entries: Sequence[AuditEntry], models: Mapping[str, str] | None = None
+    ) -> list[Row]:
+        """Return the rows for `ENTRY_HEAD`. `models` has the names of digests."""
+        names = models or name_digests(entries)
         return [
             (
                 *(str(one.sequence), self.format_time(one.time), one.kind),
-                *(one.deployment or "-", one.actor or "-", summarize(one)),
+                *(
+                    one.deployment or "-",
+                    one.actor or "-",
+                    summarize(one, names.get(one.digest, "")),
+                ),
             )
             for one in entries
         ]
@@ -192,12 +199,15 @@ def shorten(digest: str) -> str:
     return digest[:19] or "-"
 
 
-def summarize(entry: AuditEntry) -> str:
+def summarize(entry: AuditEntry, model: str = "") -> str:
     """Describe an entry in one line."""
     if entry.is_redacted:
         return "redacted"
+    digest = shorten(entry.digest)
+    if model and entry.kind in {AuditKind.APPROVAL, AuditKind.OVERRIDE}:
+        digest = f"{model} ({digest})"
     try:
-        return _SUMMARIES[entry.kind](entry.data, shorten(entry.digest))
+        return _SUMMARIES[entry.kind](entry.data, digest)
     except (KeyError, TypeError, AttributeError):  # other kinds, and entries of other writers
         plain = ((k, v) for k, v in entry.data.items() if isinstance(v, str | int | float))
         return ", ".join(f"{key}: {value}" for key, value in plain)
@@ -215,6 +225,7 @@ def _summarize_deployment(data: Data, _digest: str) -> str:
     if data.get("deleted"):
         return "deleted"
     owner = f", owner {data['owner']}" if data.get("owner") else ""
+    owner += f", applied by {data['appliedBy']}" if data.get("appliedBy") else ""
     parts = [f"generation {data['generation']}: {data['spec']['model']['uri']}{owner}"]
     parts += map(" ".join, format_settings(select_settings(data["spec"], RESPONSE_SETTINGS)))
     if requested := data.get("requested"):

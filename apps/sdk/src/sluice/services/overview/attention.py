@@ -17,6 +17,7 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import RECOMMENDED, Outcome, Phase
 from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_operator.controller.monitor_states import MONITOR_OK
 
 from sluice.services.monitor.summary import describe_client_harm, describe_subsided
 from sluice.services.rollouts.countdown import Countdown
@@ -67,7 +68,7 @@ class Finding:
     """The cause, as the controller or the monitor reported it."""
     since: datetime | None
     screen: str = "rollout"
-    """Where a person acts: `rollout`, `approval`, `stable approval` or `incident`."""
+    """Where a person acts: `rollout`, `approval`, `stable approval`, `monitor` or `incident`."""
     key: str = ""
     """Distinguishes the findings of one deployment and topic. For an incident, it is its name."""
 
@@ -75,6 +76,7 @@ class Finding:
 _WARNINGS: Final = {
     (STREAM_LAGGING, "True"): (Topic.DEGRADED, "The stream is not scored in time."),
     ("ScalingLimited", "True"): (Topic.CAPACITY, "The model servers cannot scale up."),
+    (MONITOR_OK, "False"): (Topic.WARNING, "The monitor has raised an alarm."),
     ("AccessEnforced", "False"): (
         Topic.WARNING,
         "Authentication and rate limits are not enforced as specified.",
@@ -237,7 +239,8 @@ class Inspection:
             return
         reason = describe_reason(ending, status)
         detail = "" if ending.get("code") == "GateHarm" else ending["cause"]
-        detail = f"{describe_exposure({} if retreat else ending)} {detail}".strip()
+        exposure = "" if retreat else describe_exposure(ending, self._body["spec"])
+        detail = f"{exposure} {detail}".strip()
         has_traffic = retreat and status["traffic"].get("observedWeight") != 0
         topic = (
             Topic.DEGRADED if has_traffic and status["traffic"]["peakWeight"] else Topic.ROLLBACK
@@ -365,7 +368,8 @@ class Inspection:
         """Yield the findings that do not depend on a rollout."""
         for (kind, status), (topic, sentence) in _WARNINGS.items():
             if (one := self._get_condition(kind, status)) and one["reason"] != "NoStableRevision":
-                yield replace(self._report(topic, sentence, one), key=kind)
+                screen = "monitor" if kind == MONITOR_OK else "rollout"
+                yield replace(self._report(topic, sentence, one, screen), key=kind)
 
 
 def _list_unmet(assessed: Object) -> dict[str, str]:

@@ -1,6 +1,8 @@
 """Reads all deployments and incidents that a user can see, and summarizes each in one row."""
 
-from dataclasses import dataclass, field
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final
 
@@ -11,6 +13,7 @@ from sluice_core.phase import NOT_RECOMMENDED, Phase
 from sluice_core.types import Verdict
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object, name_of, namespace_of
+from sluice_operator.controller.label_sync import LABELS_ON_TIME
 
 from sluice.services.installation.access import Access
 from sluice.services.installation.choice import choose_installation
@@ -26,11 +29,16 @@ from sluice.services.overview.attention import (
 )
 from sluice.services.rollouts.gate_line import is_starting
 from sluice.services.rollouts.status import STOPPED, is_up_to_date
-from sluice.services.rollouts.view import is_log_only
+from sluice.services.rollouts.view import describe_concern, is_log_only
 
 NO_DATA: Final = "No data"
-_VERDICTS: Final = (Verdict.HARM.value, NO_DATA, Verdict.INCONCLUSIVE.value, Verdict.SAFE.value)
-"""The worst comes first."""
+_RANKS: Final[dict[str, int]] = {
+    Verdict.HARM: 0,
+    NO_DATA: 2,
+    Verdict.INCONCLUSIVE: 3,
+    Verdict.SAFE: 4,
+}
+"""The worst comes first. A concern, such as a trade-off, has rank 1."""
 _MALFORMED: Final = (KeyError, TypeError, ValueError, AttributeError)
 """What reading an object raises after it was edited by hand."""
 
@@ -52,7 +60,7 @@ class Row:
     """The candidate's percentage of requests, as the router reports it. None if unknown."""
     mirror: int
     verdict: str
-    """The worst verdict of the enforced gates, or "" if they evaluate no model."""
+    """The worst verdict or concern of the enforced gates, or "" if they evaluate no model."""
     owner: str
     risk_class: str
     is_log_only: bool = False
@@ -94,9 +102,24 @@ def read_overview(access: Access, namespace: str = "") -> Overview:
             overview.problems.append(f"Cannot read the incidents. {denial}")
     except SluiceError as error:
         overview.problems.append(f"Cannot read the incidents: {format_message(error)}")
+    overview.findings = list(_drop_repeats(overview.findings))
     overview.rows.sort(key=lambda row: (row.namespace, row.name))
     overview.findings.sort(key=lambda one: (one.topic, -one.since.timestamp() if one.since else 0))
     return overview
+
+
+def _drop_repeats(findings: Sequence[Finding]) -> Iterator[Finding]:
+    """Omit an alarm that an incident covers, and list a namespace's problem with labels once."""
+    covered = {(one.namespace, one.deployment) for one in findings if one.screen == "incident"}
+    shared = defaultdict[tuple[str, str], list[Finding]](list)
+    for one in findings:
+        if one.key == LABELS_ON_TIME:
+            shared[one.namespace, one.detail].append(one)
+        elif one.screen != "monitor" or (one.namespace, one.deployment) not in covered:
+            yield one
+    for first, *others in shared.values():
+        scope = " This may concern any deployment of the namespace." if others else ""
+        yield replace(first, sentence=first.sentence + scope)
 
 
 def _add_deployment(overview: Overview, body: Object) -> None:
@@ -164,11 +187,19 @@ def _find_worst_verdict(status: Object) -> str:
     gates = (one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE)
     if status["phase"] in {Phase.PROMOTING, Phase.BAKING}:  # no verdict is awaited any longer
         gates = (one for one in gates if one["verdict"] == Verdict.HARM or one.get("blindSince"))
-    return min(map(_get_verdict, gates), key=_VERDICTS.index, default="")
+    judged = list(gates)
+    is_counting = any(one["samples"] for one in judged)
+    found = (_get_verdict(one, status, is_counting=is_counting) for one in judged)
+    return min(found, key=lambda one: _RANKS.get(one, 1), default="")
 
 
-def _get_verdict(gate: Object) -> str:
-    if gate["verdict"] == Verdict.SAFE and ("wait" in gate or gate.get("concern")):
+def _get_verdict(gate: Object, status: Object, *, is_counting: bool) -> str:
+    concern = gate.get("concern")
+    is_open = concern and f"{gate['name']}/{concern}" not in status.get("accepted", ())
+    if is_open and gate["verdict"] != Verdict.HARM:
+        return describe_concern(gate, ())
+    if gate["verdict"] == Verdict.SAFE and ("wait" in gate or concern):
         gate = {**gate, "verdict": Verdict.INCONCLUSIVE.value}
-    has_data = gate["samples"] and not gate.get("blindSince")
+    is_for_later = is_counting and "wait" not in gate  # such as a canary's gate in a shadow
+    has_data = (gate["samples"] or is_for_later) and not gate.get("blindSince")
     return str(gate["verdict"]) if has_data or gate["verdict"] == Verdict.HARM else NO_DATA

@@ -12,9 +12,10 @@ from sluice.services.installation.target import Target
 from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.failed_undo import find_failed_undo
-from sluice.services.rollouts.gate_line import needs_labels, suspects_harm
+from sluice.services.rollouts.gate_line import lacks_labels, needs_labels, suspects_harm
 from sluice.services.rollouts.holds import Remedy, Wait
 from sluice.services.rollouts.log_only import advise_on_logs
+from sluice.services.rollouts.next_action import trace_failures
 from sluice.services.rollouts.phrases import TOO_SLOW
 from sluice.services.rollouts.routes import count_unfinished_reviews
 from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED, Snapshot
@@ -59,7 +60,9 @@ def choose_advice(
     if view.get("logOnly") and (advice := advise_on_logs(view, wait)):
         return Advice(text=f"Next, {advice}.")
     if view["outage"] or view["error"] or status.phase is Phase.FAILED:
-        return Advice() if status.phase is Phase.TERMINATING else _DIAGNOSE
+        trace = trace_failures(view)
+        found = Advice(text=f"Next, {trace.text}:", words=(*trace.words,)) if trace else _DIAGNOSE
+        return Advice() if status.phase is Phase.TERMINATING else found
     if status.follow_up and status.follow_up.overturned and not status.on_trial:
         return Advice(offer="undo")
     is_slow = snapshot.countdown.is_too_slow
@@ -119,10 +122,10 @@ def _advise_on_gates(
     if not (wait.is_routine or is_suspected):
         return Advice(text=fix or f"{wait.lead.remedy}.")
     is_calm &= not wait.needs_user
-    return Advice(text=fix or (_describe_wait(status, tiles) if is_calm else ""))
+    return Advice(text=fix or (_describe_wait(status, wait, tiles) if is_calm else ""))
 
 
-def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
+def _describe_wait(status: Status, wait: Wait, tiles: Sequence[GateTile]) -> str:
     """Promise progress only while every awaited gate is counting."""
     waits = [one.status for one in tiles if "wait" in one.status]
     if any(one["wait"].get("code") == "LivePairs" for one in waits):
@@ -135,7 +138,7 @@ def _describe_wait(status: Status, tiles: Sequence[GateTile]) -> str:
         if all(map(needs_labels, empty)):
             return f"Make sure that clients send requests or batches{labels}."
         return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
-    if suspects_harm((one.status for one in tiles), status.accepted):
+    if lacks_labels(wait.status) or suspects_harm((one.status for one in tiles), status.accepted):
         return "Submit more labels with `sluice ledger label FILE`."
     is_open = status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits)
     return "" if is_open else "No action is needed. The rollout continues automatically."

@@ -69,7 +69,8 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
     title = f"{model} {ENDINGS.get(outcome, 'ended')}."
     if outcome not in FAILURES:
         return Headline("plain", title, [cause], statistics)
-    return Headline("bad", title, [cause, describe_exposure(record.ending)], statistics)
+    exposure = describe_exposure(record.ending, record.spec.to_dict() if record.spec else None)
+    return Headline("bad", title, [cause, exposure], statistics)
 
 
 def _explain_cause(

@@ -230,7 +230,6 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
     if verb is ActionVerb.ACCEPT:
         gates = _list_concerned(body, status)
     model = name_models(status).get(revision, revision)
-    seen = f"{body['metadata']['uid']} {status.last_action}"
     return Offer(
         key=key,
         command=COMMANDS[key],
@@ -244,7 +243,7 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
         unproven=[gate for gate in gates if gate["verdict"] != "Safe"],
         holds=holds,
         needs_reason=verb in _BYPASSES and not (verb is ActionVerb.PROMOTE and is_approval),
-        token=_hash(seen),
+        token=_build_token(body, status),
     )
 
 
@@ -270,7 +269,7 @@ def _describe_effect(verb: ActionVerb, spec: Spec | None, status: Status, model:
     restored = _name(status.previous or find_previous_stable(status))
     return {
         ActionVerb.ACCEPT: f"These findings no longer stop the rollout of {model}. It still has to"
-        f" pass the remaining steps and the other gates.{back}",
+        f" pass the remaining steps, and get each verdict that they wait for.{back}",
         ActionVerb.PAUSE: f"{model} keeps its {status.live_weight}% of the traffic until you resume"
         " the rollout. Proven harm still rolls it back.",
         ActionVerb.RESUME: f"The rollout of {model} continues where it paused. It pauses again if"
@@ -296,6 +295,10 @@ def _describe_next_step(spec: Spec | None, status: Status, model: str) -> str:
 
 def _name(revision: Revision | None) -> str:
     return name_model(revision) if revision else ""
+
+
+def _build_token(body: Object, status: Status) -> str:
+    return _hash(f"{body['metadata']['uid']} {status.last_action}")
 
 
 def _hash(text: str) -> str:
@@ -343,7 +346,8 @@ def submit_offer(
     """Submit an action once, however often and from however many processes this is called.
 
     The name of the RolloutAction is derived from what the user saw, so the API server rejects a
-    second one. The result is then that of the first. `holds` are the keys that the page showed.
+    second one. The result is then that of the first, as long as its effect lasts. `holds` are the
+    keys that the page showed.
 
     Raises:
         StaleActionError: The action no longer applies.
@@ -353,7 +357,11 @@ def submit_offer(
     rollouts, verb = open_rollouts(target), COMMANDS[key].verb
     body = rollouts.find(name)  # Read first, because a status follows its action.
     action = f"{name}-{_hash(f'{verb} {seen} {token}')}"
-    if rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, action) is None:
+    status = parse_status(body)
+    if first := rollouts.cluster.get(ROLLOUT_ACTION, rollouts.namespace, action):
+        if first.get("status") and token != _build_token(body, status):
+            _check_in_effect(target, body, key, seen, first)
+    else:
         offer = _match_offer(target, body, key, seen)
         if holds is not None and (new := [one for one in offer.holds if one.key not in holds]):
             raise StaleActionError(
@@ -362,7 +370,6 @@ def submit_offer(
         _check_reason(offer, reason)
         _check_no_step_pending(rollouts, body, verb, action)
     step = seen.step if verb in ENDS_STEP else None
-    status = parse_status(body)
     keys: tuple[str, ...] | None = None
     if OVERTURNED in list_keys(status, verb, seen.revision):  # only this finding offers Accept
         keys = (OVERTURNED,)
@@ -371,6 +378,17 @@ def submit_offer(
     return submit_action(
         target, rollouts, name, verb, seen.revision, reason, key=action, step=step, holds=keys
     )
+
+
+def _check_in_effect(target: Target, body: Object, key: str, seen: Binding, first: Object) -> None:
+    """Check that no action has followed an executed one, and that it is not needed again."""
+    is_last = parse_status(body).last_action.endswith(first["metadata"]["uid"])
+    offers = _list_possible(target, body)
+    if not is_last or any((one.key, one.binding) == (key, seen) for one in offers):
+        raise StaleActionError(
+            f"{first['spec']['by']} already requested this, and the rollout has changed since, so"
+            " nothing was changed."
+        )
 
 
 def _check_reason(offer: Offer, reason: str) -> None:

@@ -44,6 +44,7 @@ from sluice.services.rollouts.gate_line import fold_gates, is_starting
 from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
+from sluice.services.rollouts.undos import find_undos
 from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
 
 _TONES: Final = {
@@ -84,7 +85,8 @@ class AttemptPage:
         comparisons = (one for one in drawn if one.compares and not one.is_quiet)
         awaited = (one for one in drawn if one.is_awaited)
         proofs = (one for one in drawn if one.compares and one.line.tone == "good")
-        return next(chain(findings, comparisons, awaited, proofs), None)
+        is_open = any(one.is_awaited for one in self.tiles)  # another gate's proof would mislead
+        return next(chain(findings, comparisons, awaited, () if is_open else proofs), None)
 
     @property
     def quiet_gates(self) -> str:
@@ -175,6 +177,9 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     status, view = parse_status(body), build_current_view(target, body)
     record = _read_attempt(rollouts, body, view, attempt or status.attempt)
     refine_record(record)
+    undos = find_undos(rollouts, body)
+    if (undo := undos.get(record.number, {})).get("outcome") in FAILURES:
+        record.ending = {**record.ending, **undo}
     is_current, snapshot = record.number == status.attempt, Snapshot(body=body, view=view)
     if is_current:
         page = _build_current(body, status, record, is_stopped=view["phase"] == STOPPED)
@@ -189,20 +194,25 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         page = build_attempt_page(record)
         headline = describe_ending(record, page.tiles)
     history = [
-        past | {"model": view["modelNames"].get(past["revision"]) or format_model(past["uri"])}
+        past
+        | undos.get(past["attempt"], {})
+        | {"model": view["modelNames"].get(past["revision"]) or format_model(past["uri"])}
         for past in {one["attempt"]: one for one in view.get("history", ())}.values()
     ][::-1]
     was_rejected = bool(history) and history[0]["outcome"] in FAILURES
     is_later = was_rejected and is_current and history[0]["attempt"] != record.number
     is_live = is_current and view["phase"] != STOPPED
     alerts = _list_alerts(rollouts, body, view) if is_live else []
+    is_alarm = is_live and any(
+        (one["type"], one["reason"]) == (MONITOR_OK, "Alarm") for one in view.get("conditions", ())
+    )
     if is_live:
         more = (describe_preview(body), *snapshot.wait.list_details())
         headline = replace(headline, details=[*headline.details, *filter(None, more)])
     return RolloutPage(
         view=view,
         headline=replace(headline, tone="plain")
-        if alerts and headline.tone == "good"
+        if (alerts or is_alarm) and headline.tone == "good"
         else headline,
         advice=choose_advice(snapshot, status, page.tiles, alerts) if is_current else Advice(),
         alerts=alerts,

@@ -16,7 +16,7 @@ from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
 from sluice_kube.resources import ROLLOUT_ACTION
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.rollouts import Rollouts
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.status import CONCERN_PAUSES, Status
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
@@ -137,7 +137,7 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
     from sluice_core.api.rolloutaction import ActionState  # noqa: PLC0415 - slow to import
 
     deadline = time.monotonic() + ANSWER_SECONDS
-    while time.monotonic() < deadline:
+    while (left := deadline - time.monotonic()) > 0:
         try:
             result = rollouts.result_of(name, asked)
         except ClusterError as error:  # the user may lack read permission
@@ -147,9 +147,11 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
             status = _read_status(rollouts, name, asked)
             why = explain_ignored(target, asked.verb, status, parse_stored(result.message))
             return ActionResult(state="ignored", summary="", warning=why)
-        if result.state is ActionState.DONE:
+        is_done = result.state is ActionState.DONE
+        if is_done and _has_taken_effect(
+            asked, status := _read_status(rollouts, name, asked), left
+        ):
             subject = add_model_names(asked.revision, {asked.revision: result.model})
-            status = _read_status(rollouts, name, asked)
             effect = format_effect(target, asked.verb, status) or _describe_holds(asked, status)
             return ActionResult(
                 state="done",
@@ -163,11 +165,19 @@ def wait_for_result(target: Target, rollouts: Rollouts, name: str, asked: Action
     )
 
 
+def _has_taken_effect(asked: Action, status: Status, seconds_left: float) -> bool:
+    """Return False for a moment if only the next pass will show what an action has caused."""
+    is_retrying = asked.verb is ActionVerb.RETRY and status.phase is Phase.ROLLED_BACK
+    is_accepting = get_code(status.message) == "Accepted" and status.pause_reason in CONCERN_PAUSES
+    return not (is_retrying or is_accepting) or seconds_left < ANSWER_SECONDS / 2
+
+
 def _describe_holds(asked: Action, status: Status) -> str:
-    """Name the findings that an action has waived, and one that still holds the rollout."""
+    """Name the findings that an action has waived, and what still holds the rollout."""
     named = (one for one in status.waivers if one.key in (asked.holds or ()))
     waived = ", ".join(gate for one in named if one.kind in FINDING_KINDS for gate in one.subjects)
     kinds = {*FINDING_KINDS, HoldKind.SUSPENDED}
+    kinds |= {HoldKind.ANALYSIS} if asked.verb is ActionVerb.ACCEPT else set()
     left = next((one.message for one in status.holds if one.blocking and one.kind in kinds), "")
     parts = waived and f"it accepted the findings of {waived}", left and f"still held: {left}"
     return "; ".join(filter(None, parts))

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Any
 
-from sluice_core.phase import Outcome
 from sluice_operator.controller.stored_messages import get_param, restore_message
 
 from sluice.services.rollouts.phrases import CAUSES, HARMS
+from sluice.services.rollouts.preview import find_preview
 
 
 def describe_reason(ending: Mapping[str, Any], status: Mapping[str, Any]) -> str:
@@ -20,12 +20,17 @@ def describe_reason(ending: Mapping[str, Any], status: Mapping[str, Any]) -> str
     return ", because " + HARMS.get(metric, f"the gate `{gate}` proved harm")
 
 
-def describe_exposure(ending: Mapping[str, Any]) -> str:
-    """Return how much live traffic a removed model had, or "" if that is unknown."""
-    if ending.get("outcome") == Outcome.UNDONE:
-        return "It served all requests until then."
+def describe_exposure(ending: Mapping[str, Any], spec: Mapping[str, Any] | None) -> str:
+    """Return who got a removed model's predictions, or "" if that is unknown.
+
+    `spec` is the one under which the attempt ran, or None if it is no longer known.
+    """
     if (peak := ending.get("peakWeight")) is None:
         return ""
     if peak:
-        return f"It served up to {peak}% of the requests until then."
-    return "No client was affected by its predictions, because it had no live traffic."
+        return f"Clients were exposed to it, at a traffic weight of up to {peak}%."
+    if spec is None:
+        return "It had no share of the live traffic."
+    if find_preview(spec):
+        return "Only testers can have received its predictions, in the preview."
+    return "No client was affected, because it never served live traffic."

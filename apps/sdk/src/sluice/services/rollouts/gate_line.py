@@ -29,6 +29,10 @@ Fields = Mapping[str, Any]
 SETTLING_SECONDS: Final = 30.0
 _EARLY_WARNINGS: Final = frozenset({"OneOutcome", "SelectiveLabels", "EarlierLabels"})
 """The first labels of a step often cause these, so they count only after `SETTLING_SECONDS`."""
+_COSTS_OF_RECALL: Final[dict[str, str]] = {
+    Concern.FLAGS_MOVED: "it flags many more rows",
+    Concern.SUSPECTED: "it may gain recall only by flagging more rows",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +118,8 @@ def _describe_state(gate: Fields, status: Fields, now: datetime | None, maturity
         is_observed = gate.get("role") == GateRole.OBSERVE
         text = _describe_harm(gate) + (" (not enforced)" if is_observed else "")
         return GateLine(name, label, "warn" if concern or is_observed else "bad", text)
-    if concern:
+    is_accepted = f"{name}/{gate.get('concern')}" in status.get("accepted", ())
+    if concern and not (is_accepted and is_running and "wait" in gate):
         return GateLine(name, label, "warn", _describe_finding(gate))
     if gate.get("error") and (is_running or gate["verdict"] != "Safe") and not is_starting(status):
         return GateLine(name, "No data", "warn", gate["error"])
@@ -199,6 +204,15 @@ def needs_labels(gate: Fields) -> bool:
     return gate.get("metric") in TALLY_METRICS - {Metric.PREDICTED_TOTAL}
 
 
+def lacks_labels(status: Fields) -> bool:
+    """Return whether a gate needs more labels, and none are known to be on their way."""
+    return "forecast" not in status and any(
+        needs_labels(one) and one["verdict"] == "Inconclusive" and not one["wait"].get("code")
+        for one in status.get("gates", ())
+        if "wait" in one
+    )
+
+
 def needs_events(gate: Fields) -> bool:
     """Return whether a gate counts the events that follow requests, such as feedback."""
     return bool(gate.get("metric") == Metric.BUSINESS_KPI)
@@ -225,8 +239,8 @@ def _describe_finding(gate: Fields) -> str:
     if figures := gate.get("tradeOff"):
         return f"it changes {figures}"
     finding = CONCERNS.get(gate["concern"], "")
-    if gate["concern"] == "FlagsMoved" and gate.get("estimate", 0) > 1:  # name the cost of a gain
-        finding = "it flags many more rows"
+    if gate.get("metric") == Metric.DETECTION and gate.get("estimate", 0) > 1:
+        finding = _COSTS_OF_RECALL.get(gate["concern"], finding)
     basis = "; on mature labels, " if gate["concern"] == Concern.RECENT_LOSS else ": "
     return _join(basis, finding, _measure(gate))
 

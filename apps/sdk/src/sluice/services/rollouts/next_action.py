@@ -7,13 +7,20 @@ from typing import Final
 from sluice_core.phase import Phase
 from sluice_kube.resources import Object, name_of
 
-from sluice.services.rollouts.gate_line import GateLine, needs_events, needs_labels, suspects_harm
+from sluice.services.rollouts.gate_line import (
+    GateLine,
+    lacks_labels,
+    needs_events,
+    needs_labels,
+    suspects_harm,
+)
 from sluice.services.rollouts.log_only import advise_on_logs
 from sluice.services.rollouts.phrases import TOO_SLOW
 from sluice.services.rollouts.preview import describe_sign_off
 from sluice.services.rollouts.routes import BATCH
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_up_to_date
 from sluice.services.rollouts.view import (
+    RolloutView,
     find_condition,
     is_change_rejected,
     is_undoing_harm,
@@ -62,6 +69,7 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
     if is_logged and (advice := advise_on_logs(view, snapshot.wait)):
         yield NextAction(advice)
     if view["outage"] and view["phase"] != Phase.TERMINATING:
+        yield from filter(None, [trace_failures(view)])
         yield NextAction("unless stable is restarting, fix the cause or apply a working model")
     if view.get("followUp", {}).get("overturned") and not is_undoing_harm(view):
         if view["candidate"]:
@@ -71,6 +79,14 @@ def _protect_clients(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterato
         yield NextAction(text, ("rollout", "undo", name))
     if not (view["candidate"] or view.get("governance", {}).get("waiting")):  # may be the remedy
         yield from _investigate(snapshot, incidents)
+
+
+def trace_failures(view: RolloutView) -> NextAction | None:
+    """Return how to find out why a ready model fails requests, which only its responses show."""
+    if find_condition(view, "Ready").get("reason") != "RequestsFailing":
+        return None
+    text = "send a request, whose error names the cause, such as a stale feature view"
+    return NextAction(text, ("ask", view["name"]))
 
 
 def _investigate(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[NextAction]:
@@ -161,18 +177,9 @@ def _supply_gates(snapshot: Snapshot, lines: Sequence[GateLine]) -> Iterator[Nex
             yield NextAction(f"{sent}, and submit their events", ("ledger", "event", "FILE"))
         yield NextAction("make sure that the deployment receives requests")
     yield from _extend_wait(snapshot)
-    if _lacks_labels(status):
+    if lacks_labels(status):
         more = "log more predictions" if snapshot.view.get("logOnly") else "send more requests"
         yield NextAction(f"{more}, and submit their labels", ("ledger", "label", "FILE"))
-
-
-def _lacks_labels(status: Object) -> bool:
-    """Return whether a gate needs more labels, and none are known to be on their way."""
-    return "forecast" not in status and any(
-        needs_labels(one) and one["verdict"] == "Inconclusive" and not one["wait"].get("code")
-        for one in status.get("gates", ())
-        if "wait" in one
-    )
 
 
 def _extend_wait(snapshot: Snapshot) -> Iterator[NextAction]:

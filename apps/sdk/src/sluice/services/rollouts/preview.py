@@ -1,6 +1,7 @@
 """Describes how testers reach the candidate of a preview step."""
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from sluice_kube.resources import Object
 from sluice_operator.controller.stored_messages import get_param, restore_message
@@ -16,10 +17,16 @@ def describe_sign_off(status: Object) -> str:
     return get_param(message, "without_command")
 
 
+def find_preview(spec: Mapping[str, Any]) -> Object | None:
+    """Return the preview of a spec, which can only be its first step."""
+    first: Object = (spec.get("strategy", {}).get("steps") or [{}])[0]
+    return first.get("preview")
+
+
 def describe_preview(body: Object) -> str:
     """Return how to try the candidate, or "" unless the rollout waits for a sign-off."""
     spec = body["spec"]
-    preview = (spec.get("strategy", {}).get("steps") or [{}])[0].get("preview")
+    preview = find_preview(spec)
     if not preview or (body.get("status") or {}).get("code") != "WaitingForSignOff":
         return ""
     testers, access = preview["testers"], spec.get("access")

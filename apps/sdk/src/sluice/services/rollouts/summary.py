@@ -11,6 +11,7 @@ from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, P
 from sluice_kube.resources import Object, name_of
 
 from sluice.services.installation.base_url import describe_base_url
+from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import (
     GateLine,
@@ -277,14 +278,7 @@ def _describe_ending(
             yield name_models(snapshot.view, ending["cause"])
         elif failure := ending.get("params", {}).get("serverFailure"):
             yield failure
-    yield describe_exposure(ending["peakWeight"])
-
-
-def describe_exposure(peak_weight: int) -> str:
-    """Return whether clients got the predictions of a candidate that was rolled back."""
-    if peak_weight:
-        return f"Clients were exposed to it, at a traffic weight of up to {peak_weight}%."
-    return "No client was affected, because it never served live traffic."
+    yield describe_exposure(ending, snapshot.body["spec"])
 
 
 def find_deciding_gate(body: Object) -> Object:

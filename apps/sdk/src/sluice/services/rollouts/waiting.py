@@ -22,6 +22,7 @@ from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.stored_text import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
+from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import Wait, read_wait
 from sluice.services.rollouts.progress_log import ProgressLog, list_progress
@@ -36,7 +37,6 @@ from sluice.services.rollouts.status import (
     open_rollouts,
 )
 from sluice.services.rollouts.summary import (
-    describe_exposure,
     find_deciding_gate,
     summarize_rollout,
 )
@@ -324,7 +324,7 @@ def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
         if view.get("logOnly"):
             raise RolloutError(f"{subject} is not recommended: {cause}", code="RolledBack")
         raise RolloutError(
-            f"{subject} was rolled back: {cause}. {describe_exposure(past['peakWeight'])} Call"
+            f"{subject} was rolled back: {cause}. {describe_exposure(past, body['spec'])} Call"
             " `explain()` for the evidence, or `retry()` to roll it out again",
             code="RolledBack",
         )

@@ -11,7 +11,9 @@ from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import Documents
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.api.validation.deployment import find_invalid_names
+from sluice_core.controller.metadata import describe_author
 from sluice_core.errors import SpecError
+from sluice_core.user import find_user
 from sluice_kube.resources import Kind
 from sluice_operator.backend.local.model_servers import check_server
 from sluice_operator.controller.restore import StatusFormatError, parse_status
@@ -129,8 +131,15 @@ def apply_all(home: Home, wanted: Documents) -> Iterator[str]:
         home.save_template(template)
         yield f"{template.kind.lower()}/{template.metadata.name}"
     for deployment in wanted.deployments:
-        home.apply(deployment)
+        home.apply(_add_author(deployment))
         yield f"{DEPLOYMENT}/{deployment.metadata.name}"
+
+
+def _add_author(wanted: ModelDeployment) -> ModelDeployment:
+    notes = (wanted.metadata.model_extra or {}).get("annotations") or {}
+    notes = notes | describe_author(find_user(), wanted.spec.model.uri)
+    metadata = wanted.metadata.model_copy(update={"annotations": notes})
+    return wanted.model_copy(update={"metadata": metadata})
 
 
 def _apply_governance(home: Home, wanted: Documents) -> Iterator[str]:

@@ -1,0 +1,49 @@
+"""Recognizes an undo after the bake, which a deployment's history records as another promotion."""
+
+from contextlib import suppress
+from itertools import pairwise
+
+from sluice_core.phase import Outcome
+from sluice_core.types import Action, ActionVerb
+from sluice_kube.errors import SluiceError
+from sluice_kube.resources import ROLLOUT_RUN, Object, name_of
+from sluice_operator.controller.rollouts import Rollouts
+from sluice_operator.rollout.follow_up import LATE_HARM
+from sluice_operator.rollout.revision import run_name
+from sluice_operator.rollout.rules.actions import format_cause
+
+
+def read_history(rollouts: Rollouts, body: Object) -> list[Object]:
+    """Return `status.history` with the outcomes of `find_undos`."""
+    undos, history = find_undos(rollouts, body), (body.get("status") or {}).get("history", ())
+    return [one | undos.get(one["number"], {}) for one in history]
+
+
+def find_undos(rollouts: Rollouts, body: Object) -> dict[int, dict[str, str]]:
+    """Return the `outcome` and `cause` to show for both attempts of each undo, by their number."""
+    status, found = body.get("status") or {}, dict[int, dict[str, str]]()
+    last = {one["number"]: one for one in status.get("history", ())}
+    promoted = [one for one in last.values() if one["outcome"] == Outcome.PROMOTED]
+    for place, (undone, undo) in enumerate(pairwise(promoted)):
+        cause = undo["cause"] if undo.get("code") == LATE_HARM else ""
+        is_return = any(one["revision"] == undo["revision"] for one in promoted[:place])
+        if not cause and (is_return or undone["revision"]["name"] in status.get("rejected", ())):
+            cause = _read_cause(rollouts, name_of(body), undo["number"])
+        if cause:
+            found[undone["number"]] = {"outcome": Outcome.UNDONE.value, "cause": cause}
+            restored = f"the promotion in attempt {undone['number']} was undone"
+            found[undo["number"]] = {"outcome": "Restored", "cause": restored}
+    return found
+
+
+def _read_cause(rollouts: Rollouts, name: str, attempt: int) -> str:
+    """Return the user and the reason if an undo has started the attempt, or else ""."""
+    with suppress(SluiceError, LookupError, TypeError):  # the record is missing or damaged
+        run = rollouts.cluster.get(ROLLOUT_RUN, rollouts.namespace, run_name(name, attempt)) or {}
+        action = run["status"]["decisions"][0]["action"]
+        if action["verb"] == ActionVerb.UNDO:
+            by, reason = action.get("by", ""), action.get("reason", "")
+            return format_cause(
+                Action(id="", verb=ActionVerb.UNDO, revision="", by=by, reason=reason)
+            )
+    return ""
