@@ -123,9 +123,10 @@ def test_by_default_a_candidate_gets_a_server_that_no_other_model_requires(share
     assert world.writes_of(DesiredTraffic(stable=ONE, candidate=TWO, mirror=100, epoch=2)) == 0
 
 
-def test_the_default_copies_the_server_that_meets_the_requirements():
-    gpu = {"capabilities": ["gpu"], "podSpec": {"nodeSelector": {"gpu": "yes"}}}
-    world = start_candidate(None, revision("b", "gpu"), sluice={"capabilities": ["a"]}, gpu=gpu)
+@pytest.mark.parametrize("field", ["capabilities", "extraCapabilities"])
+def test_the_default_copies_the_server_that_meets_the_requirements(field):
+    gpu = {field: ["gpu"], "podSpec": {"nodeSelector": {"gpu": "yes"}}}
+    world = start_candidate(None, revision("b", "gpu"), sluice={field: ["a"]}, gpu=gpu)
     assert world.body(SELDON_SERVER, TWO.name)["spec"]["podSpec"] == gpu["podSpec"]
 
 

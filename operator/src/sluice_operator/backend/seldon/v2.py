@@ -326,8 +326,12 @@ def _find_original(context: RenderContext, name: str) -> Object | None:
     shared = (
         one for one in servers if DEPLOYMENT_LABEL not in (one["metadata"].get("labels") or {})
     )
-    fitting = find_fitting_servers(tuple(shared), needs, "")
-    return min(fitting, key=lambda one: (name_of(one) != CHART_SERVER, name_of(one)), default=None)
+
+    def rank(server: Object) -> tuple[int, bool, str]:
+        listed = server["spec"].get("capabilities") or server["spec"].get("extraCapabilities") or ()
+        return len({*needs} - {*listed}), name_of(server) != CHART_SERVER, name_of(server)
+
+    return min(find_fitting_servers(tuple(shared), needs, ""), key=rank, default=None)
 
 
 def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject | None, ...]:
