@@ -3,12 +3,13 @@
 from contextlib import closing
 from datetime import UTC, date, datetime, timedelta
 from functools import partial
+from types import SimpleNamespace
 
 import numpy as np
 import pandas as pd
 import pytest
 import yaml
-from sluice.services.backtest.new_rows import NewRows
+from sluice.services.backtest.new_rows import NewRows, read_served
 from sluice.services.backtest.refit_check import check_refit
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
 from sluice_components.origins import stage
@@ -16,7 +17,8 @@ from sluice_components.predict.job import ModelChoice
 from sluice_components.split_plan import parse_plan
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.backtest import BACKTEST
-from sluice_ledger.monitoring import DocumentKey, DocumentKind
+from sluice_ledger.errors import StoreError
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, LabelledAnswer, LabelledPage
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.history import read_history
 from sluice_package.predictor import load_predictor
@@ -279,3 +281,13 @@ def test_a_recipe_without_a_gain_may_replace_a_fit_that_it_keeps_beating(
     )
     found = check_refit(old, new, lambda *_: NewRows(losses=losses.to_frame(old.metric)))
     assert found.result == result
+
+
+def test_a_ledger_that_fails_after_its_first_page_gives_no_labels_at_all():
+    def read_labelled(deployment, revision, cursor):
+        if cursor:
+            raise StoreError("down")
+        answer = LabelledAnswer(prediction="1", confidence=None, label="1", at=0)
+        return LabelledPage(answers=(answer,), cursor=1, has_more=True)
+
+    assert read_served(SimpleNamespace(read_labelled=read_labelled), "churn", ["v1"]).empty

@@ -5,7 +5,6 @@ Drift changes both results alike, while a fault in the table changes only the fi
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import date
 from typing import Final
@@ -45,25 +44,27 @@ class NewRows:
 
 
 def read_served(ledger: MonitoringStore, deployment: str, revisions: Sequence[str]) -> pd.DataFrame:
-    """Return the labelled predictions of these revisions."""
-    found = [
-        (one.at // DAY, one.prediction, one.confidence, one.label, revision)
-        for revision in revisions
-        for one in _read_labelled(ledger, deployment, revision)
-        if not one.is_selected
-    ]
+    """Return the labelled predictions of these revisions, or none if the ledger fails."""
+    try:
+        found = [
+            (one.at // DAY, one.prediction, one.confidence, one.label, revision)
+            for revision in revisions
+            for one in _read_labelled(ledger, deployment, revision)
+            if not one.is_selected
+        ]
+    except LedgerError:
+        found = []  # the refit then needs its own proof; earlier pages would skip its newest rows
     return pd.DataFrame(found, columns=["day", "prediction", "confidence", "label", "revision"])
 
 
 def _read_labelled(ledger: MonitoringStore, name: str, revision: str) -> Iterator[LabelledAnswer]:
     cursor = 0
-    with suppress(LedgerError):  # the refit then needs its own proof
-        for _ in range(_MAX_PAGES):
-            page = ledger.read_labelled(name, revision, cursor)
-            yield from page.answers
-            if not page.has_more:
-                return
-            cursor = page.cursor
+    for _ in range(_MAX_PAGES):
+        page = ledger.read_labelled(name, revision, cursor)
+        yield from page.answers
+        if not page.has_more:
+            return
+        cursor = page.cursor
 
 
 def find_main_revision(served: pd.DataFrame, last_day: date) -> str:
