@@ -6,6 +6,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from sluice_ledger.aggregate.commit_rows import CORRECTED
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
@@ -259,3 +260,15 @@ def test_the_oldest_waiting_rows_of_a_reason_are_evicted_and_return_only_with_a_
         queued("kept", label="1"),
         queued("0", label="1", labelled_by="ann"),
     )
+
+
+def test_a_correction_is_activity_that_a_reader_can_tell_from_new_labels(ledger):
+    prediction = answered("r")
+    asked = [(prediction.deployment, name) for name in (STABLE, STABLE + CORRECTED)]
+    ledger.append_predictions([prediction])
+    ledger.append_labels([truth("r", "0")])
+    before = ledger.read_activity(asked)
+    ledger.append_labels([replace(truth("r", "1"), correction=True)])
+    after = ledger.read_activity(asked)
+    assert before[STABLE + CORRECTED] == 0
+    assert all(after[name] > before[name] for _, name in asked)

@@ -138,3 +138,19 @@ def test_one_corrected_class_changes_the_accuracy(model):
     correct(model, map(swap, labels[:3]))
     model.wait(15)
     assert [(one.rows, one.value) for one in model.status.performance.measured] == [(ROWS, 0.99)]
+
+
+def test_correcting_numbers_in_another_unit_ends_their_alarm(model):
+    model.put_reference(build_reference(draw_numbers(model.rng, 5000), np.full(5000, START)))
+    rows, now = draw_numbers(model.rng, 1000), model.now.timestamp()
+    ids = [f"r{k}" for k in range(1000)]
+    model.ledger.append_predictions(
+        answered(one, model.revision, str(said), at=now)
+        for one, said in zip(ids, rows.predicted, strict=True)
+    )
+    model.ledger.append_labels(map(truth, ids, map(str, 100 * rows.truth)))
+    model.wait(2)
+    assert model.condition("Decay").status == "True"
+    correct(model, map(truth, ids, map(str, rows.truth)))
+    model.wait(15)
+    assert model.condition("Decay").status != "True"
