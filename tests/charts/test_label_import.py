@@ -13,6 +13,7 @@ import sluice
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.charts.helm import HelmError, named, profile, rendered
 from support.eventually import eventually
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered
 from support.ledger.service import service, token_of
 from support.ledger.world import new_database, shared_postgres
@@ -51,12 +52,12 @@ def test_a_killed_job_loses_and_repeats_nothing(tmp_path):
         env = {namespace["name"]: namespace["value"], token["name"]: token_of("business")}
         options = {"env": os.environ | env | {"TMPDIR": str(tmp_path)}, "cwd": tmp_path}
         with subprocess.Popen(command, **options) as job:
-            eventually(lambda: ledger.arm_outcomes("churn", "churn-a", 0).total, within=120)
+            eventually(lambda: arm_outcomes(ledger, "churn", "churn-a", 0).total, within=120)
             job.kill()
         connection.execute("""UPDATE outcome SET fraud = 0, "updatedAt" = now() WHERE id = 'r7'""")
         done = subprocess.run(command, capture_output=True, text=True, check=False, **options)
         assert (done.returncode, done.stderr) == (0, "")
-        found = ledger.arm_outcomes("churn", "churn-a", 0)
+        found = arm_outcomes(ledger, "churn", "churn-a", 0)
         assert (found.total, found.wrong, ledger.conflicts().labels) == (ROWS, 1, 0)
 
 

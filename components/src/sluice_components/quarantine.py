@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from sluice_components.plural import format_count
+from sluice_core.text import format_count
 
 if TYPE_CHECKING:  # slow to import, and not needed to format reasons
     import pandas as pd

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from pydantic import BaseModel, ConfigDict, Field
+from sluice_core.text import format_count
 
-from sluice_components.plural import format_count
 from sluice_components.quarantine import format_reasons
 
 if TYPE_CHECKING:  # slow to import, and not needed for the report

@@ -17,6 +17,7 @@ from sluice_ledger.shipper import Shipper
 from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.eventually import eventually
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered
 
 CHECKPOINTS = """
@@ -129,7 +130,7 @@ def test_predictions_that_time_out_during_the_rewrite_arrive_afterwards(tmp_path
         assert "another process is writing" in shipper.state.last_error
 
         assert shipper.drain(30)
-        assert ledger.arm_outcomes("churn", "churn-a", 0).cursor == len(sent)
+        assert arm_outcomes(ledger, "churn", "churn-a", 0).cursor == len(sent)
 
 
 def test_no_checkpoint_starts_while_a_writer_could_restart_the_log(tmp_path):

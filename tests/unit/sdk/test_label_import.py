@@ -33,6 +33,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.label_sync import LabelSync
 from sqlalchemy.dialects.sqlite.base import SQLiteDialect
 from support.file_size_limit import limit_file_size
+from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered, truth
 from typer.testing import CliRunner
 
@@ -479,7 +480,7 @@ def test_rows_name_their_deployment_or_get_the_default(site):
         new=1, duplicate=1
     )
     assert site.labels == {0: 1}
-    assert site.ledger.arm_outcomes("other", "other-a", 0).wrong == 1
+    assert arm_outcomes(site.ledger, "other", "other-a", 0).wrong == 1
 
 
 def test_a_full_disk_fails_the_import_and_the_next_run_loses_nothing(site):

@@ -24,6 +24,7 @@ from typing import Any
 from sluice.services.labels.file_submission import BATCH
 from sluice.services.labels.incremental.run import LabelImport, import_labels, parse_label_source
 from sluice_ledger.batch import BatchResult
+from sluice_ledger.queries import ArmOutcomesQuery
 from sluice_ledger.records import Label
 from sluice_ledger.sqlite.store import SqliteLedger
 from typing_extensions import override
@@ -77,7 +78,9 @@ def measure(path: Path, url: str, labels: int, stored: int, kills: int) -> dict[
             child.kill()
             child.join()
             codes.append(child.exitcode)
-        counted = ledger.arm_outcomes("churn", "churn-a", 0).total
+        counted = ledger.query(
+            ArmOutcomesQuery(deployment="churn", revision="churn-a", cursor=0)
+        ).total
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return {
         "labels": labels,

@@ -231,10 +231,13 @@ class Outcomes(ClientBase):
             revision: The name of the revision, as in the `revision` column of `predict`.
             event: The event name, such as `purchase`.
         """
+        from sluice_ledger.queries import KpiOutcomesQuery
+
         from sluice.services.installation.ledger_access import open_target_ledger
 
+        query = KpiOutcomesQuery(deployment=name, revision=revision, name=event, cursor=0)
         with open_target_ledger(self._target, "monitor") as ledger:
-            found = ledger.kpi_outcomes(name, revision, event, 0)
+            found = ledger.query(query)
         return EventTotals(count=found.count, total=found.total)
 
     def _wait_for_recording(self) -> None:

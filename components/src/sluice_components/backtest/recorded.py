@@ -9,6 +9,7 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_base.labels import parse_number
+from sluice_core.text import format_count
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import RecordedRows, iterate_inputs
@@ -16,7 +17,6 @@ from sluice_package.schema import ColumnType
 
 from sluice_components.cell_hashes import Mask, RowHasher
 from sluice_components.errors import SourceError
-from sluice_components.plural import format_count
 from sluice_components.predict.batch_revision import name_batch_revision
 from sluice_components.predict.model_rows import ModelRows
 from sluice_components.predict.pieces import AddPiece, Pieces

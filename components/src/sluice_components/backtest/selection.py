@@ -8,6 +8,7 @@ from typing import Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
 from sluice_judge.validity.copies import FEW_REPEATS
@@ -21,7 +22,6 @@ from sluice_components.backtest.labels import Labels
 from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
 from sluice_components.judged_objective import convert_objective
-from sluice_components.plural import format_count
 from sluice_components.predict.model_rows import CANDIDATE, STABLE, ModelRows
 from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
 

@@ -7,6 +7,7 @@ from typing import Final
 
 import pandas as pd
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use, assign_roles
@@ -17,7 +18,6 @@ from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import Goal, find_target
 from sluice_components.draft.yaml_text import list_source_keys, quote, write_value
 from sluice_components.errors import DataError, TargetError
-from sluice_components.plural import format_count
 from sluice_components.project.quality import MAX_QUARANTINED
 from sluice_components.table.profile import ColumnProfile, TableProfile
 from sluice_components.table.read import iter_table

@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import Any, Final
 
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.objective import find_rare_class
 from sluice_package.schema import ColumnType
 
@@ -26,7 +27,6 @@ from sluice_components.draft.updates import find_entity, remove_overwritten, war
 from sluice_components.draft.yaml_text import list_source_keys, quote, write_comment, write_value
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
-from sluice_components.plural import format_count
 from sluice_components.project.quality import MAX_QUARANTINED
 from sluice_components.project.source import Source
 from sluice_components.project.target import AUTO, DEFAULT_COVERAGE, StatedObjective

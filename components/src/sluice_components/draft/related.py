@@ -14,6 +14,7 @@ from typing import Any, Final
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.availability import remove_unknown
@@ -26,7 +27,6 @@ from sluice_components.draft.sample import Sample
 from sluice_components.draft.time_warnings import allow_backfill, compare_times
 from sluice_components.draft.views import Feature, Proposal, propose_view
 from sluice_components.errors import ContractError, JoinError
-from sluice_components.plural import format_count
 from sluice_components.project.views import View
 from sluice_components.table.convert import SettledFormat, convert_column
 from sluice_components.table.file import TableFile

@@ -5,13 +5,13 @@ from dataclasses import replace
 from typing import Any, Final
 
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use
 from sluice_components.draft.related import RelatedTables, build_view, format_key
 from sluice_components.draft.views import Proposal
 from sluice_components.draft.yaml_text import list_source_keys, write_comment, write_value
-from sluice_components.plural import format_count
 
 _KEPT_AS_KEY: Final = frozenset({Use.CATEGORY, Use.ID, Use.OWNER, Use.PERSONAL})
 

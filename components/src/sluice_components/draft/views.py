@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
+from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
 from sluice_topics.metadata import ALL_METADATA
 
@@ -28,7 +29,6 @@ from sluice_components.draft.names import (
 )
 from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
-from sluice_components.plural import format_count
 from sluice_components.project.field_types import parse_duration
 from sluice_components.table.profile import ColumnProfile
 

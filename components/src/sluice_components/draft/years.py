@@ -13,12 +13,12 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use
 from sluice_components.draft.owner import is_name
 from sluice_components.draft.sample import Sample
-from sluice_components.plural import format_count
 from sluice_components.table.profile import ColumnProfile
 
 _YEAR_NAME: Final = re.compile(

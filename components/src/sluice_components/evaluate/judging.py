@@ -7,6 +7,7 @@ import numpy as np
 import pandas as pd
 from sluice_core.api.metric import Metric
 from sluice_core.tally import ModelObjective
+from sluice_core.text import format_count
 from sluice_core.types import Verdict
 from sluice_judge.compare.result import GateResult
 from sluice_judge.outcome import TRADE_OFF
@@ -20,7 +21,6 @@ from sluice_components.evaluate.gross_faults import Pair
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss, format_value
 from sluice_components.holdout_predictions import Predictions
 from sluice_components.judged_objective import convert_objective
-from sluice_components.plural import format_count
 from sluice_components.row_sample import spread_positions
 from sluice_components.row_units import RowUnits
 

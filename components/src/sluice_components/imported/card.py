@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from sluice_core.text import format_count
 from sluice_package.compiled import Compilation
 from sluice_package.contract import Contract
 from sluice_package.objective import (
@@ -12,7 +13,6 @@ from sluice_package.objective import (
 from sluice_components.imported.sample import format_names
 from sluice_components.imported.verification import Verification
 from sluice_components.markdown import escape_markdown, format_code, format_table
-from sluice_components.plural import format_count
 
 
 def build_card(

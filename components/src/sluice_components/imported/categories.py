@@ -8,11 +8,11 @@ from typing import Any, TypeAlias
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from sluice_core.text import format_count
 from sluice_package.imported.flavours import is_from
 
 from sluice_components.imported.features import list_steps
 from sluice_components.imported.request import ModelImportError
-from sluice_components.plural import format_count
 
 Categories: TypeAlias = "dict[str, pd.Index[Any]]"
 Texts: TypeAlias = Mapping[str, Collection[str]]

@@ -9,6 +9,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.imported.description import Format, Outputs
 from sluice_package.imported.flavours import PREDICT, SourceModel, is_from
 from sluice_package.imported.model import to_matrix
@@ -26,7 +27,6 @@ from sluice_components.imported.scores import (
     match_columns,
 )
 from sluice_components.model_inputs import class_text
-from sluice_components.plural import format_count
 
 _BINARY: Final = (0, 1)
 _MOST_GUESSED_CLASSES: Final = 20

@@ -19,6 +19,7 @@ import pandas as pd
 import yaml
 from sluice_base.environment import NO_TELEMETRY, set_defaults
 from sluice_base.text import Text, join_texts
+from sluice_core.text import format_count
 from sluice_package.atomic_write import write_atomically
 from sluice_package.bytecode import BYTECODE_HINT, find_foreign_bytecode
 from sluice_package.compiled import Compilation
@@ -81,7 +82,6 @@ from sluice_components.imported.versions import (
 )
 from sluice_components.model_inputs import class_text
 from sluice_components.own_code.bundle import Bundle, bundle_code
-from sluice_components.plural import format_count
 from sluice_components.row_units import RowUnits
 from sluice_components.self_check.stage import write_check
 

@@ -8,6 +8,7 @@ from typing import Final, Literal
 
 import pandas as pd
 from sluice_base.text import Text
+from sluice_core.text import format_count
 from sluice_package.bytecode import find_bytecode
 from sluice_package.imported.description import Format
 from sluice_package.imported.flavours import is_from
@@ -19,7 +20,6 @@ from sluice_components.imported.features import list_steps
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import SampleTable, format_names
 from sluice_components.imported.versions import SKLEARN, list_changes, list_ignored
-from sluice_components.plural import format_count
 
 USE_ORIGIN: Final = Text("pass {--python PATH} with the interpreter that saved the model")
 _USE_COLUMN: Final = Text("pass {--expected COLUMN} with its original predictions")

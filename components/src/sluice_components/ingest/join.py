@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 
 import pandas as pd
+from sluice_core.text import format_count
 
 from sluice_components.errors import JoinError
-from sluice_components.plural import format_count
 
 
 def left_join(

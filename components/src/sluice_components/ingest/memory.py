@@ -7,10 +7,10 @@ from typing import Final, NamedTuple
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_base.text import format_size
+from sluice_core.text import format_count
 
 from sluice_components.errors import SourceError
 from sluice_components.memory import find_free_memory, measure_fitting_share
-from sluice_components.plural import format_count
 from sluice_components.table.file import TableFile, find_type, read_head
 from sluice_components.table.format import FileType
 from sluice_components.table.parquet import count_rows

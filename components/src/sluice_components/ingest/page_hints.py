@@ -12,9 +12,10 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
+from sluice_core.text import format_count
+
 from sluice_components.errors import SourceError
 from sluice_components.ingest.page_position import find_full_page_parameter, is_usual_limit
-from sluice_components.plural import format_count
 
 _DEPTH: Final = 7
 _ROWS: Final = (

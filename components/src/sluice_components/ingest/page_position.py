@@ -5,8 +5,9 @@ from collections.abc import Collection
 from typing import Any, Final
 from urllib.parse import parse_qsl, urlsplit
 
+from sluice_core.text import format_count
+
 from sluice_components.errors import SourceError
-from sluice_components.plural import format_count
 from sluice_components.project.source import Pages
 
 _IDS: Final = ("id", "Id", "ID", "_id")

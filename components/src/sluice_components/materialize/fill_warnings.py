@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from sluice_core.text import format_count
 from sluice_features.online import ViewStatus
 from sluice_features.online.shrinkage import describe_refusal
 
-from sluice_components.plural import format_count
 from sluice_components.project.field_types import describe_duration
 
 if TYPE_CHECKING:

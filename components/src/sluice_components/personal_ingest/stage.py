@@ -6,6 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from sluice_core.text import format_count
 from sluice_ledger.erasure import ErasureList
 
 from sluice_components.environment import digest_json
@@ -13,7 +14,6 @@ from sluice_components.erasures import load_training_erasures
 from sluice_components.errors import RegistryUnavailableError, SourceError
 from sluice_components.ingest.stage import ingest_plain, parse_joins
 from sluice_components.parameter import unpack
-from sluice_components.plural import format_count
 from sluice_components.privacy.catalog import store_index
 from sluice_components.privacy.plan import REPORT_KEY, PrivacyPlan
 from sluice_components.privacy.pseudonyms import fingerprint_key, read_key

@@ -10,8 +10,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.csv as pacsv
 import pyarrow.parquet as pq
+from sluice_core.text import format_count
 
-from sluice_components.plural import format_count
 from sluice_components.predict.source import fit_json, format_column
 from sluice_components.table.arrow_types import has_text
 from sluice_components.table.declared import JSON_NUMBER, find_declared

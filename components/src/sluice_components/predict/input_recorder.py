@@ -6,6 +6,7 @@ from itertools import compress
 from typing import Any
 
 import pyarrow as pa
+from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.input_table import UNFIT_ROW, InputTable, list_subjects
 from sluice_ledger.recorded_inputs import InputBlock, InputStore, is_sampled
@@ -14,7 +15,6 @@ from sluice_package.package import ModelPackage
 from sluice_package.recorded_columns import find_recorded_columns
 
 from sluice_components.errors import ContractError
-from sluice_components.plural import format_count
 from sluice_components.retry import retry
 from sluice_components.table.convert import convert_column
 

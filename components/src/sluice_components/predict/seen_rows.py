@@ -10,13 +10,13 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 from sluice_package.layout import ROW_HASHES, TRAINING_HASHES, TRAINING_ROWS
 from sluice_package.package import ModelPackage
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.cell_hashes import Mask, RowHasher, find_reserved
 from sluice_components.errors import SecretError
-from sluice_components.plural import format_count
 from sluice_components.privacy.plan import KEY_VARIABLE, REPORT_KEY
 from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column, read_key
 from sluice_components.project.split import TemporalSplit

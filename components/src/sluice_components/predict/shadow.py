@@ -13,6 +13,7 @@ from typing import Final
 
 import numpy as np
 import pandas as pd
+from sluice_core.text import format_count
 from sluice_ledger.batch import digest_user
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
@@ -30,7 +31,6 @@ from sluice_package.segments import (
 
 from sluice_components.cell_hashes import Hashes, Mask, RowHasher, mix_hashes
 from sluice_components.errors import DataError
-from sluice_components.plural import format_count
 from sluice_components.predict.errors import BatchError
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import open_model

@@ -14,8 +14,8 @@ from pydantic import (
     model_validator,
 )
 from sluice_base.errors import InvalidValueError
+from sluice_core.text import format_count
 
-from sluice_components.plural import format_count
 from sluice_components.project.field_types import (
     ColumnName,
     Duration,

@@ -12,13 +12,13 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
+from sluice_core.text import format_count
 from sluice_package.package import ModelPackage
 
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluation_report import RuleResult
 from sluice_components.model_inputs import EXAMPLE_ROWS, read_some_rows
 from sluice_components.parameter import unpack
-from sluice_components.plural import format_count
 from sluice_components.project.checks import Acceptance, ServingTest
 from sluice_components.project.field_types import Section
 from sluice_components.project.metrics import PERCENTILES, ServingMetric

@@ -14,12 +14,12 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 
 from sluice_components.engine.parts import fetch_rows, store_rows
 from sluice_components.engine.protocol import Engine
 from sluice_components.errors import TargetError
 from sluice_components.owners import identify_owners
-from sluice_components.plural import format_count
 from sluice_components.project.split import GroupedSplit, RandomSplit, TemporalSplit
 from sluice_components.split.sample import allocate
 from sluice_components.split.strategies import RowSplit, refuse_small_class

@@ -5,10 +5,10 @@ from datetime import timedelta
 
 import numpy as np
 import pandas as pd
+from sluice_core.text import format_count
 
 from sluice_components.errors import LeakageError
 from sluice_components.personal import describe_row
-from sluice_components.plural import format_count
 
 
 def check_leakage(

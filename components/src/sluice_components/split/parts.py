@@ -8,6 +8,7 @@ from typing import Any
 
 import numpy as np
 import pandas as pd
+from sluice_core.text import format_count
 
 from sluice_components.dataset import Dataset, write_frame
 from sluice_components.engine.open_engine import open_engine
@@ -22,7 +23,6 @@ from sluice_components.engine.parts import (
 )
 from sluice_components.engine.protocol import Engine
 from sluice_components.errors import LeakageError
-from sluice_components.plural import format_count
 from sluice_components.progress import report_progress
 from sluice_components.project.engine import EngineSettings
 from sluice_components.project.split import GroupedSplit, TemporalSplit

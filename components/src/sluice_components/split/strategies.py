@@ -9,10 +9,10 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sklearn.model_selection import train_test_split
+from sluice_core.text import format_count
 
 from sluice_components.errors import LeakageError, TargetError
 from sluice_components.owners import identify_owners
-from sluice_components.plural import format_count
 from sluice_components.project.split import (
     GroupedSplit,
     RandomSplit,

@@ -5,10 +5,10 @@ from typing import Any, Final
 
 import pandas as pd
 from sluice_base.labels import fold_class, is_number
+from sluice_core.text import format_count
 from sluice_package.portable.problems import format_names
 
 from sluice_components.errors import TargetError
-from sluice_components.plural import format_count
 from sluice_components.project.target import Target, Task
 
 _CODE_LENGTH: Final = 2

@@ -11,9 +11,9 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.csv as pacsv
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 
 from sluice_components.errors import SourceError
-from sluice_components.plural import format_count
 from sluice_components.table.file import (
     ConvertedStream,
     LimitedStream,

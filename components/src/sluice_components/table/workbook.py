@@ -10,9 +10,9 @@ from itertools import islice
 from typing import Any
 
 import pyarrow as pa
+from sluice_core.text import format_count
 
 from sluice_components.errors import SourceError
-from sluice_components.plural import format_count
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.layout import find_header

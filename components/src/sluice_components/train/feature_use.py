@@ -16,10 +16,10 @@ import pandas as pd
 from numpy.typing import NDArray
 from sklearn.ensemble import HistGradientBoostingClassifier, HistGradientBoostingRegressor
 from sklearn.model_selection import GroupKFold
+from sluice_core.text import format_count
 
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import FeatureChoice
-from sluice_components.plural import format_count
 from sluice_components.project.features import Features
 from sluice_components.train.columns import plan_columns
 from sluice_components.train.preprocessing import build_pipeline

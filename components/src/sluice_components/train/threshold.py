@@ -14,6 +14,7 @@ from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict
 from scipy.special import expit, logit
 from sklearn.linear_model import LogisticRegression
+from sluice_core.text import format_count
 from sluice_package.objective import (
     Costs,
     Goal,
@@ -30,7 +31,6 @@ from sluice_components.objective import (
     count_classes,
 )
 from sluice_components.owners import identify_owners
-from sluice_components.plural import format_count
 from sluice_components.reviewed_rows import drop_reviewed
 
 Scores = NDArray[np.float64]

@@ -4,9 +4,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from sluice_core.text import format_count
+
 from sluice_components.dataset import TableSummary
 from sluice_components.markdown import format_table
-from sluice_components.plural import format_count
 from sluice_components.validate.rows import Findings
 from sluice_components.validate.table_rules import TableFigure
 

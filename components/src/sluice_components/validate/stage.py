@@ -4,12 +4,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from sluice_core.text import format_count
 from sluice_package.schema import Column, ColumnType, Schema
 
 from sluice_components.dataset import Dataset, read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.parameter import unpack
-from sluice_components.plural import format_count
 from sluice_components.project.quality import MAX_QUARANTINED, TableRules
 from sluice_components.quarantine import format_reasons
 from sluice_components.step_failure import report_permanent_failure

@@ -7,8 +7,6 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Self
 
-from typing_extensions import override
-
 from sluice_ledger.audit.signer import SignedAuditLog
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError
@@ -16,7 +14,6 @@ from sluice_ledger.monitoring import PAGE_ROWS
 from sluice_ledger.namespaces import NamespacedStore, qualify
 from sluice_ledger.prediction_log import PredictionPage, build_page
 from sluice_ledger.queries import Query, Result, RolloutQueueQuery
-from sluice_ledger.query_methods import QueryMethods
 from sluice_ledger.records import Conflicts, KpiEvent, Label, Prediction
 from sluice_ledger.snapshot import Snapshot
 from sluice_ledger.subject_index import SubjectIndex
@@ -24,7 +21,7 @@ from sluice_ledger.ticks import TickClock
 from sluice_ledger.validation import validate_records
 
 
-class ClosableLedger(QueryMethods, ABC):
+class ClosableLedger(ABC):
     """A ledger that is closed at the end of a `with` block."""
 
     @abstractmethod
@@ -74,7 +71,6 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         batch = RecordBatch(events=tuple(fit), subjects=find_subjects(fit))
         return self._append_one(batch, refusals)
 
-    @override
     def query(self, query: Query[Result]) -> Result:
         """See `Ledger.query`."""
         if query.needs_current_tick:

@@ -21,7 +21,7 @@ from urllib.parse import parse_qsl
 import httpx
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import to_json
-from sluice_base.network import CA_FILE, find_proxy, format_proxy, load_authorities
+from sluice_base.network import CA_FILE, build_client_options, format_proxy
 from typing_extensions import override
 
 from sluice_ledger import api_types
@@ -163,15 +163,9 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         check_namespace(self._namespace)
         self._token = token
         self._sends_rows_until = 0.0
-        proxy = find_proxy(self._url, os.environ)
-        self._via = format_proxy(proxy)
-        self._client = httpx.Client(
-            base_url=self._url,
-            timeout=TIMEOUT,
-            proxy=proxy,
-            verify=load_authorities(os.environ),
-            trust_env=False,
-        )
+        options = build_client_options(self._url)
+        self._via = format_proxy(options["proxy"])
+        self._client = httpx.Client(base_url=self._url, timeout=TIMEOUT, **options)
 
     @classmethod
     def from_environment(cls, url: str, token: str = "") -> Self:
@@ -232,7 +226,6 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
             self._request("POST", api_types.TARGETS, content=content, headers=headers)
         )
 
-    @override
     def query(self, query: Query[Result]) -> Result:
         """See `Ledger.query`."""
         params = {name: value for name, value in query.to_dict().items() if value is not None}

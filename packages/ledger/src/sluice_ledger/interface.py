@@ -9,7 +9,7 @@ from sluice_ledger.batch import BatchResult
 from sluice_ledger.erasure import ErasureStore
 from sluice_ledger.monitoring import MonitoringStore
 from sluice_ledger.prediction_log import PredictionPage
-from sluice_ledger.query_methods import QueryMethods
+from sluice_ledger.queries import Query, Result
 from sluice_ledger.recorded_inputs import InputStore
 from sluice_ledger.records import (
     KpiEvent,
@@ -20,10 +20,16 @@ from sluice_ledger.records import (
 from sluice_ledger.served_rows import ServedRowStore
 
 
-class Ledger(
-    QueryMethods, MonitoringStore, ServedRowStore, InputStore, AuditLog, ErasureStore, Protocol
-):
+class Ledger(MonitoringStore, ServedRowStore, InputStore, AuditLog, ErasureStore, Protocol):
     """Predictions joined with labels and events. Every write is idempotent."""
+
+    def query(self, query: Query[Result]) -> Result:
+        """Run one of `sluice_ledger.queries` on a consistent snapshot.
+
+        Raises:
+            StoreError: The rows cannot be read. Retry with the same cursor.
+        """
+        ...
 
     def in_namespace(self, namespace: str) -> Self:
         """Return a view with the records of one namespace. Closing either closes both.

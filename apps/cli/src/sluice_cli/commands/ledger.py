@@ -14,7 +14,7 @@ app = typer.Typer(
 EncodingOption = Annotated[
     str | None,
     typer.Option(
-        "--encoding", help="encoding of a file that is not UTF-8 or UTF-16, such as cp1252"
+        "--encoding", help="encoding of a file that is not UTF-8, such as utf-16 or cp1252"
     ),
 ]
 LedgerOption = Annotated[

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pyarrow as pa
+from sluice_core.text import format_count
 from sluice_features.errors import NO_ROOM
 from sluice_package.atomic_write import replace_atomically
 from sluice_topics.address import Topic
@@ -32,7 +33,6 @@ from sluice_components.ingest.snapshot import keep_value, make_folder
 from sluice_components.ingest.topic_fields import FieldHistory
 from sluice_components.ingest.topic_history import write_tables
 from sluice_components.ingest.topic_rows import RowBuilder, Skipped, build_decoder
-from sluice_components.plural import format_count
 from sluice_components.project.source import Source
 from sluice_components.table.topic_file import TopicFile
 

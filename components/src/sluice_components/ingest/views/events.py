@@ -13,6 +13,7 @@ from uuid import uuid4
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
+from sluice_core.text import format_count
 from sluice_features.definition import ROW_POSITION, ValueType, ViewSpec
 from sluice_features.errors import NO_ROOM
 from sluice_features.sql.buckets import split_events
@@ -31,7 +32,6 @@ from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors
 from sluice_components.ingest.views.findings import check_marked_keys, describe_ties, get_collected
 from sluice_components.ingest.views.leaks import require_history
-from sluice_components.plural import format_count
 from sluice_components.privacy.screen import ErasedRows, Screen
 from sluice_components.project.source import Source
 from sluice_components.project.views import View

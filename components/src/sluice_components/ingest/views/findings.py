@@ -8,10 +8,10 @@ from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from sluice_core.text import format_count
 from sluice_features.definition import ViewSpec
 
 from sluice_components.ingest.open_source import OpenSource
-from sluice_components.plural import format_count
 from sluice_components.table.arrow_types import to_text
 from sluice_components.table.batches import iter_batches
 

@@ -8,13 +8,12 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 import yaml
-from sluice_base.text import Text
+from sluice_base.text import Text, format_size
 from sluice_components.errors import ProjectError
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project
 from sluice_components.registry import DIGEST_TAG, KUBEFLOW_POD_TAG
 from sluice_components.registry import connect as connect_registry
-from sluice_components.table.file import format_size
 from sluice_core.yaml_loader import load_yaml
 from sluice_kube.errors import ClusterError
 from sluice_kube.resources import JOB
