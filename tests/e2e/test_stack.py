@@ -293,6 +293,7 @@ class TestFeatures:
         spec = {
             "model": {"uri": uri, "requirements": ["sluice"]},
             "strategy": {"type": "Immediate"},
+            "backend": {"isolation": "Shared"},  # the other deployments have their own Servers
             "access": {"tokens": {}, "limits": limits},
             "fallback": {"timeout": "5s", "default": {"value": "0", "datatype": "INT64"}},
         }

@@ -99,6 +99,7 @@ def site(kubeconfig, cloudnative_pg, tmp_path_factory) -> Iterator[Site]:
         uri = upload_model(trainer, NAME)
         model = {"uri": uri, "requirements": ["sluice"], "replicas": 2}
         spec = {"model": model, "strategy": {"type": "Immediate"}}
+        spec["backend"] = {"isolation": "Shared"}  # these tests restart the chart's Server
         stack.apply(HEAD | {"metadata": {"name": NAME}, "spec": spec})
         Deployment(stack=stack, name=NAME).await_phase("Healthy", uri)
         path = f"/v2/models/{NAME}/infer"

@@ -51,6 +51,8 @@ class Deployment:
     """How long a shadow is analysed even if it is proven earlier."""
     v1_secret: str = ""
     """For serving with Seldon Core 1: the Secret with rclone's variables."""
+    is_shared: bool = False
+    """Whether its models run on the chart's Server instead of their own."""
 
     def apply(self, uri: str, **options: Any) -> None:
         """Start the rollout of a model. The options are those of `build_policy`."""
@@ -76,6 +78,8 @@ class Deployment:
             "compatibility": {"accept": ["input/*"]},  # the users send every column
             "rollback": {"bake": bake},
         }
+        if self.is_shared:
+            spec["backend"] = {"isolation": "Shared"}
         if self.v1_secret:
             spec["backend"] = {"type": "SeldonV1", "ingress": "Istio"}
             spec["model"] = {"replicas": self.replicas, "secretName": self.v1_secret}

@@ -73,8 +73,6 @@ def shadows(served: Served, stable: str) -> Claims:
         policy = build_policy(
             {"pause": {}}, {"mirror": {"percent": 100}}, {"pause": {}}, {"setWeight": 1}
         )
-        if fault == "crashes":  # Seldon's shared server would end with stable in it
-            policy["backend"] = served.backend | {"isolation": "Server"}
         served.apply(upload_faulty(served.cluster.shelf, fault), policy)
         served.until(lambda status: status["phase"] == "Paused")
         before, _ = send(served, RARE)

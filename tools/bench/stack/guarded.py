@@ -285,7 +285,7 @@ def misbehave(rows: pd.DataFrame) -> pd.DataFrame:
 def try_faulty(site: Site, users: Users, trial: Trial) -> tuple[str, bool]:
     """Send requests until the candidate is rolled back and stable serves them directly again."""
     uri = upload_model(site.trainer, f"faulty-{TRIALS.index(trial)}", misbehave)
-    more: dict[str, Any] = {"backend": {"isolation": "Server"}} if trial.is_alone else {}
+    more: dict[str, Any] = {"backend": {"isolation": "Server" if trial.is_alone else "Shared"}}
     more |= {"fallback": FALLBACK} if trial.has_fallback else {}
     site.apply(uri, **more)
     users.region, read_status = COMMON, site.deployment.status

@@ -118,7 +118,7 @@ def settled(stack: Stack, folder: Path, figures: Figures) -> Site:
     stack.await_ready()
     ready, shelf = took(), Shelf(trainer=trainer)
     guess = shelf.lay("guess", guess=True)
-    deployment = Deployment(stack=stack, name=MODEL)
+    deployment = Deployment(stack=stack, name=MODEL, is_shared=True)
     deployment.apply(guess)
     users = Users(stack=stack, plan=replace(HONEST, labels=True, late=LATE_SECONDS))
     users.start()
