@@ -1,6 +1,5 @@
 """Builds and connects the operator's components."""
 
-import logging
 import os
 import sys
 from collections.abc import Callable, Mapping
@@ -78,7 +77,6 @@ NO_PROMETHEUS = UnknownInterface(
     "the operator reads model interfaces from Prometheus; set SLUICE_PROMETHEUS_URL"
 )
 
-_log = logging.getLogger(__name__)
 SERVED = ("http://", "https://")
 """URL schemes of a ledger that other machines can reach, unlike a ledger file."""
 SERIES: Mapping[tuple[BackendType, str], MetricNames] = {

@@ -10,7 +10,7 @@ from sluice_base.text import Text
 from sluice_core.api.holds import FINDING_KINDS, HoldKind
 from sluice_core.errors import SpecError
 from sluice_core.message import get_code
-from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_core.phase import FIRST_MODEL, IDLE_PHASES, Outcome, Phase
 from sluice_core.types import Action, ActionVerb, Revision
 from sluice_kube.errors import AlreadyExistsError, ClusterError, SluiceError
 from sluice_kube.resources import ROLLOUT_ACTION
@@ -264,7 +264,7 @@ def explain_ignored(target: Target, verb: ActionVerb, status: Status, message: s
             f" {status.shown_phase}), and {stable} is stable"
         )
         # after a rollback, an undo would remove the model that has just been restored
-        was_first = bool(status.history) and get_code(status.history[-1].cause) == "FirstModel"
+        was_first = bool(status.history) and get_code(status.history[-1].cause) == FIRST_MODEL
         is_idle = status.phase in {Phase.HEALTHY, Phase.BAKING}
         is_undoable = is_idle and status.attempt > 1 and not was_first
         advice = Text(
