@@ -11,6 +11,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_core.text import format_count
 from sluice_package.objective import Goal, Objective
 
 from sluice_components.evaluate.confidence_interval import (
@@ -18,7 +19,7 @@ from sluice_components.evaluate.confidence_interval import (
     mean_interval,
     paired_interval,
 )
-from sluice_components.evaluate.metrics import measure
+from sluice_components.evaluate.metrics import RANKING_METRICS, ROW_METRICS, measure
 from sluice_components.evaluation_report import Baseline, CheckResult, CheckState, format_value
 from sluice_components.holdout_predictions import (
     AnyPredictions,
@@ -26,13 +27,12 @@ from sluice_components.holdout_predictions import (
     RegressionPredictions,
     fill_column,
 )
-from sluice_components.plural import format_count
 from sluice_components.project.checks import BaselineCheck
 from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
 CONFIDENCE: Final = 0.95
 SQUARED: Final = (RegressionMetric.ROOT_MEAN_SQUARED_ERROR, RegressionMetric.R2)
-ON_PROBABILITIES: Final = (Metric.BRIER, Metric.LOG_LOSS, Metric.ROC_AUC, Metric.AVERAGE_PRECISION)
+ON_PROBABILITIES: Final = (*ROW_METRICS, *RANKING_METRICS)
 COMPARED: Final[tuple[AnyMetric, ...]] = (
     Metric.BRIER,
     RegressionMetric.ROOT_MEAN_SQUARED_ERROR,

@@ -44,7 +44,7 @@ from sluice_components.evaluate.champion_views import OwnViews, replace_features
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
 from sluice_components.evaluate.gross_faults import Pair, find_gross_faults
 from sluice_components.evaluate.judging import check_unlabelled, judge_pair
-from sluice_components.evaluate.metrics import LESS_IS_BETTER, measure
+from sluice_components.evaluate.metrics import measure
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
 from sluice_components.holdout_predictions import (
     AnyPredictions,
@@ -540,7 +540,6 @@ def _compare(rule: Champion, champion: ChampionModel, pair: Pair, seed: int) -> 
     interval = paired_interval(rule.metric, pair, rule.confidence, seed)
     if value is None or champion_value is None or interval is None:
         return _not_comparable(f"{rule.metric} cannot be computed for both models on this hold-out")
-    turn = -1 if rule.metric in LESS_IS_BETTER else 1
     margin = rule.margin * abs(champion_value) if rule.relative else rule.margin
     standing = _judge(rule, interval, margin)
     reason = _format_interval(rule, interval, margin, standing)
@@ -553,7 +552,7 @@ def _compare(rule: Champion, champion: ChampionModel, pair: Pair, seed: int) -> 
         metric=rule.metric,
         value=value,
         champion_value=champion_value,
-        difference=turn * (value - champion_value),
+        difference=rule.metric.sign * (value - champion_value),
         low=interval.low,
         high=interval.high,
         margin=margin,

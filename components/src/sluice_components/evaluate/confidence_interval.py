@@ -18,7 +18,7 @@ from sluice_components.evaluate.metrics import (
     positive_classes,
     rank_rows,
 )
-from sluice_components.evaluate.regression_metrics import ERRORS, ROW_ERRORS, measure_regression
+from sluice_components.evaluate.regression_metrics import ROW_ERRORS, measure_regression
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
@@ -159,12 +159,11 @@ def _resample_rows(
 ) -> Numbers | None:
     if any(measure_regression(metric, predictions) is None for predictions in pair):
         return None
-    turn = -1 if metric in ERRORS else 1
     gains = np.empty(RANKING_DRAWS)
     for draw in range(RANKING_DRAWS):
         rows = random.integers(0, pair[0].rows, pair[0].rows)
         new, champion = (measure_regression(metric, one.at(rows)) or 0.0 for one in pair)
-        gains[draw] = turn * (new - champion)
+        gains[draw] = metric.sign * (new - champion)
     return gains
 
 

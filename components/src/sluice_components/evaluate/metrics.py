@@ -14,7 +14,7 @@ from typing import Any, Final
 import numpy as np
 from numpy.typing import NDArray
 
-from sluice_components.evaluate.regression_metrics import ERRORS, measure_regression
+from sluice_components.evaluate.regression_metrics import measure_regression
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
@@ -25,7 +25,6 @@ from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetri
 Numbers = NDArray[np.float64]
 Tables = NDArray[Any]
 
-LESS_IS_BETTER: Final[frozenset[AnyMetric]] = frozenset({Metric.BRIER, Metric.LOG_LOSS, *ERRORS})
 _OPTIONAL: Final = frozenset({RegressionMetric.RANK_CORRELATION})
 
 

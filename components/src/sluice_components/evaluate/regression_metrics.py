@@ -16,17 +16,6 @@ from sluice_components.project.metrics import RegressionMetric
 
 Numbers = NDArray[np.float64]
 
-ERRORS: Final = frozenset(
-    {
-        RegressionMetric.MEAN_ABSOLUTE_ERROR,
-        RegressionMetric.ROOT_MEAN_SQUARED_ERROR,
-        RegressionMetric.MEDIAN_ABSOLUTE_ERROR,
-        RegressionMetric.MEAN_ABSOLUTE_PERCENTAGE_ERROR,
-        RegressionMetric.PINBALL_LOSS,
-    }
-)
-"""The metrics for which lower is better."""
-
 
 def measure_regression(
     metric: RegressionMetric, predictions: RegressionPredictions

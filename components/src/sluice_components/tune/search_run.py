@@ -26,7 +26,7 @@ from sluice_components.project.estimator import Estimator, Tune
 from sluice_components.registry import sqlite_file
 from sluice_components.tune.findings import Result, identify
 from sluice_components.tune.proposals import Proposals
-from sluice_components.tune.trial import LESS_IS_BETTER, Bar, Scores, Trials, run_trial
+from sluice_components.tune.trial import Bar, Scores, Trials, run_trial
 
 START_METHOD: Final = "forkserver" if sys.platform == "linux" else "spawn"
 """A fork server imports libraries once, before any thread starts. On macOS, forking is unsafe."""
@@ -109,8 +109,7 @@ class SearchRun:
         """Print the progress line that `sluice train` shows next to the step."""
         metric, ended = self._trials.metric, self._proposed - len(self._running)
         best = _find_bar(self._results.values(), self._trials.folds).mean
-        value = -best if metric in LESS_IS_BETTER else best
-        said = f", best {metric} {value:.4g}" if math.isfinite(best) else ""
+        said = f", best {metric} {metric.sign * best:.4g}" if math.isfinite(best) else ""
         report_progress(f"{ended} of {self._budget.trials} trials{said}")
 
 

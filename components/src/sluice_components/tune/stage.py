@@ -16,13 +16,13 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pandas as pd
+from sluice_core.text import format_count
 from sluice_package.portable.output_rule import OutputRule
 
 from sluice_components.dataset import read_frame
 from sluice_components.errors import TrainingError
 from sluice_components.evaluation_report import Search, Trial, pack_report
 from sluice_components.parameter import unpack
-from sluice_components.plural import format_count
 from sluice_components.project.config import as_parameter
 from sluice_components.project.estimator import Estimator, SearchMethod, Tune
 from sluice_components.project.features import Features
@@ -40,7 +40,7 @@ from sluice_components.tune.findings import (
 from sluice_components.tune.grid import count_grid, list_grid
 from sluice_components.tune.proposals import Listed, Proposals, build_proposals
 from sluice_components.tune.search_run import Budget, SearchRun, open_memory
-from sluice_components.tune.trial import LESS_IS_BETTER, Trials
+from sluice_components.tune.trial import Trials
 
 Plain = dict[str, Any]
 
@@ -208,7 +208,7 @@ def _choose_best(results: Sequence[Result], setup: SearchSetup) -> Estimator:
 
 def _rank(results: Sequence[Result], trials: Trials) -> Search:
     """Rank the trials by number of completed folds, then by score."""
-    sign = -1 if trials.metric in LESS_IS_BETTER else 1
+    sign = trials.metric.sign
 
     def judge(one: Result) -> tuple[int, float]:
         mean = one.scores.mean

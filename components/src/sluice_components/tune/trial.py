@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 import pandas as pd
@@ -33,22 +33,11 @@ from sluice_components.model_inputs import select_inputs, select_truth
 from sluice_components.owners import identify_owners
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
-from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
+from sluice_components.project.metrics import AnyMetric, RegressionMetric
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.train.prediction_interval import choose_calibration_rows
 from sluice_components.train.stage import train
 
-LESS_IS_BETTER: Final = frozenset(
-    {
-        Metric.BRIER,
-        Metric.LOG_LOSS,
-        RegressionMetric.MEAN_ABSOLUTE_ERROR,
-        RegressionMetric.ROOT_MEAN_SQUARED_ERROR,
-        RegressionMetric.MEDIAN_ABSOLUTE_ERROR,
-        RegressionMetric.MEAN_ABSOLUTE_PERCENTAGE_ERROR,
-        RegressionMetric.PINBALL_LOSS,
-    }
-)
 Mask = NDArray[np.bool_]
 
 
@@ -175,7 +164,7 @@ def _score_fold(trials: Trials, estimator: Estimator, number: int) -> float:
             hint="choose another metric under `tune`",
             code="UnsupportedMetric",
         )
-    return -value if trials.metric in LESS_IS_BETTER else value
+    return trials.metric.sign * value
 
 
 def _predict(model: Any, held: pd.DataFrame, trials: Trials) -> Any:

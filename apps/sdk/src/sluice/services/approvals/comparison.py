@@ -30,9 +30,9 @@ _COUNTS: Final = {
 }
 _MAX_CATEGORIES: Final = 8
 _SIGNS: Final[dict[str, int]] = {
-    **dict.fromkeys((*Metric, RegressionMetric.R2, RegressionMetric.RANK_CORRELATION), 1),
-    **{one: -1 for one in RegressionMetric if one.endswith(("_error", "_loss"))},
-    **dict.fromkeys((Metric.BRIER, Metric.LOG_LOSS, *ServingMetric), -1),
+    one: one.sign
+    for one in (*Metric, *RegressionMetric, *ServingMetric)
+    if one is not RegressionMetric.INTERVAL_COVERAGE  # it is best at its stated level
 }
 """1 for the metrics of which a higher value is better, and -1 if a lower one is."""
 MIN_CHANGE: Final = 0.01
