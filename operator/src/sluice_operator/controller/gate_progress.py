@@ -59,13 +59,11 @@ def _add_reviews(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
 def _find_scale(gate: Gate, state: GateState) -> str:
     if gate.metric is Metric.REJECTION_RATE:
         return "Difference"
-    ratios = {*RATIO_BY_CONSTANT, Metric.DETECTION, Metric.CLASS_RECALL}
-    if gate.comparison is Comparison.RELATIVE or gate.metric in ratios:
+    if gate.comparison is Comparison.RELATIVE or gate.metric in RATIO_BY_CONSTANT:
         return "Ratio"
-    if gate.comparison is Comparison.ABSOLUTE or gate.metric is Metric.PREDICTION_SHIFT:
+    if gate.comparison is Comparison.ABSOLUTE:
         return "Value"
-    is_difference = state.test.in_target_unit or gate.metric in {Metric.ACCURACY, Metric.RANKING}
-    return "Difference" if is_difference else "Change"
+    return "Difference" if state.test.in_target_unit else METRICS[gate.metric].scale
 
 
 def add_waits(spec: Spec, status: Status, gates: list[Plain], now: datetime) -> list[Plain]:

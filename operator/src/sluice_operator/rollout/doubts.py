@@ -7,7 +7,7 @@ requests are at fault, both fail alike.
 from dataclasses import replace
 from math import sqrt
 
-from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.metric import SCORE_METRICS, TALLY_METRICS
 from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec
 from sluice_core.rules_version import SIXTH_RULES
@@ -22,9 +22,6 @@ MIN_SHARED_FAILURES = 3
 MAX_FAILURE_RATIO, MAX_DEVIATIONS = 1.25, 3.0
 """The candidate's failures are its own beyond this multiple of stable's rate, plus noise."""
 _CHECKED_METRICS = TALLY_METRICS - {Metric.PREDICTED_TOTAL}
-_SCORE_METRICS = frozenset(
-    {Metric.BRIER_SCORE, Metric.LOG_LOSS, Metric.RANKING, Metric.TOP_PRECISION}
-)
 
 
 def needs_checks(status: Status, gate: Gate) -> bool:
@@ -42,7 +39,7 @@ def choose_stable_check(spec: Spec, status: Status, gate: Gate) -> str:
         return BOTH
     is_scorer = spec.model.objective and spec.model.objective.goal is ServerGoal.SCORE
     own = (one.metric for one in spec.gates if one.role is GateRole.OBJECTIVE or one is gate)
-    return "predictions" if _SCORE_METRICS.isdisjoint(own) and not is_scorer else SCORES
+    return "predictions" if SCORE_METRICS.isdisjoint(own) and not is_scorer else SCORES
 
 
 def find_doubt(status: Status, state: GateState, window: Window) -> Concern | None:

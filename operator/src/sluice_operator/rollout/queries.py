@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 
 from sluice_core.api.metric import (
+    NUMBER_METRICS,
     PAIRED_ONLY,
-    REGRESSION_METRICS,
 )
 from sluice_core.api.v1alpha1 import (
     AnswerPart,
@@ -121,7 +121,7 @@ def build_tally_query(gate: Gate, status: Status) -> TallyQuery | None:
 
 def get_objective(gate: Gate, status: Status) -> ModelObjective:
     """Return the model's objective, or else the one that the gate's metric implies."""
-    is_numeric = gate.metric in {*REGRESSION_METRICS, Metric.PREDICTED_TOTAL}
+    is_numeric = gate.metric in NUMBER_METRICS
     return status.objective or ModelObjective(goal=AMOUNT if is_numeric else CLASSIFY)
 
 

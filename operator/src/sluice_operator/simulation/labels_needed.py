@@ -12,7 +12,12 @@ from math import log, sqrt
 from statistics import NormalDist
 from typing import NamedTuple
 
-from sluice_core.api.metric import ERROR_METRICS, WEIGHTED_METRICS
+from sluice_core.api.metric import (
+    FLAG_METRICS,
+    NUMBER_METRICS,
+    SCORE_METRICS,
+    WEIGHTED_METRICS,
+)
 from sluice_core.api.v1alpha1 import Gate, MarginUnit, Metric
 from sluice_core.types import KpiSums, LabelSums, Pairs, Verdict, Window
 from sluice_judge.evidence import Evidence
@@ -25,11 +30,9 @@ from sluice_judge.update import update
 from sluice_operator.simulation.population import (
     AUC,
     DISSIMILAR,
-    FLAG_METRICS,
     PRECISION,
     PREVALENCE,
     RECALL,
-    SCORE_METRICS,
     SIMILAR,
     Classifiers,
     Population,
@@ -124,7 +127,7 @@ def describe_basis(gate: Gate, figures: HoldoutFigures) -> str:
         return ""
     one = figures.find_positive(gate)
     is_known, text = one is not _ASSUMED_POSITIVE, f"{100 * one.share:.3g}% positives"
-    if gate.metric in ERROR_METRICS:
+    if gate.metric in NUMBER_METRICS:
         mean, deviation = figures.errors or (1.0, 1.0)
         is_known = figures.errors is not None
         text = f"absolute errors that vary by {deviation / mean:.0%} of their mean"
@@ -153,7 +156,7 @@ def _choose_population(
 ) -> tuple[Population, str]:
     """Return two equally good models, and how they differ in words."""
     share, recall, precision = figures.find_positive(gate)
-    if gate.metric in ERROR_METRICS:
+    if gate.metric in NUMBER_METRICS:
         mean, deviation = figures.errors or (1.0, 1.0)
         text = f"their errors typically differ by {alike.spread:.0%} of the mean error"
         return Regressors((mean, mean), alike.spread, deviation / mean), text

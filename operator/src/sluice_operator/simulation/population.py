@@ -6,16 +6,10 @@ from statistics import NormalDist
 from typing import NamedTuple
 
 import numpy as np
-from sluice_core.api.metric import REGRESSION_METRICS, Metric
 from sluice_judge.e_values import FloatArray
 from sluice_judge.pairs.rows import Values
 
 POSITIVE, NEGATIVE = "0", "1"
-FLAG_METRICS = frozenset({Metric.DETECTION, Metric.COST})
-SCORE_METRICS = frozenset(
-    {Metric.BRIER_SCORE, Metric.LOG_LOSS, Metric.RANKING, Metric.TOP_PRECISION}
-)
-NUMBER_METRICS = REGRESSION_METRICS | {Metric.PREDICTED_TOTAL}
 PREVALENCE, RECALL, PRECISION, AUC = 0.02, 0.5, 0.5, 0.8
 """The figures that are assumed for a binary classifier about which nothing is known."""
 _ERROR_QUANTILES = 100

@@ -8,7 +8,13 @@ from typing import Any
 
 import numpy as np
 from sluice_core.api.gate import Gate
-from sluice_core.api.metric import WEIGHTED_METRICS, Metric
+from sluice_core.api.metric import (
+    FLAG_METRICS,
+    NUMBER_METRICS,
+    SCORE_METRICS,
+    WEIGHTED_METRICS,
+    Metric,
+)
 from sluice_core.tally import Tally, TallyQuery
 from sluice_judge.e_values import FloatArray
 from sluice_judge.pairs import table
@@ -18,12 +24,9 @@ from sluice_judge.pairs.rows import PairPage, PairRows, build_reference
 
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.population import (
-    FLAG_METRICS,
-    NUMBER_METRICS,
     POSITIVE,
     PRECISION,
     PREVALENCE,
-    SCORE_METRICS,
     SIMILAR,
     ClassFigures,
     Classifiers,

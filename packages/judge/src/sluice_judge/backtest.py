@@ -3,7 +3,7 @@
 from dataclasses import replace
 from math import log, sqrt
 
-from sluice_core.api.metric import Metric
+from sluice_core.api.metric import CLASS_METRICS, Metric
 from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.tally import Tally
 
@@ -21,7 +21,6 @@ _GAIN_CAUTION = 10
 _MIN_CHANGE_PAIRS = 20
 _MAX_TAIL_FACTOR = 3
 """How many times its mean size the root mean square of a heavy-tailed difference may be."""
-_ON_CLASSES = frozenset({Metric.ACCURACY, Metric.CLASS_RECALL, Metric.DETECTION, Metric.COST})
 _CLASS_FACTOR, _SCORE_FACTOR = 1.5, 2.0
 """How much further apart the models may be on live pairs than in the backtest."""
 _MAX_ODDS_RATIO = 1.5
@@ -63,7 +62,7 @@ def check_live_pairs(
     pairs = float(now[table.PAIRS])
     if pairs < MIN_LIVE_PAIRS or (live.paired and live.paired.tally.is_partial):
         return None
-    on_classes, distance = test.kind in _ON_CLASSES, _measure_distance(test, now)
+    on_classes, distance = test.kind in CLASS_METRICS, _measure_distance(test, now)
     limit, has_classes = _find_limit(test, then), live.paired and not live.paired.tally.is_numeric
     level = 0 if is_multiclass else FLAGGED_LEVEL  # the most frequent class, or the positive one
     if distance > limit or (has_classes and _has_other_share(then, now, level)):
@@ -73,7 +72,7 @@ def check_live_pairs(
 
 
 def _find_limit(test: GateHypotheses, past: FloatArray) -> float:
-    factor = _CLASS_FACTOR if test.kind in _ON_CLASSES else _SCORE_FACTOR
+    factor = _CLASS_FACTOR if test.kind in CLASS_METRICS else _SCORE_FACTOR
     return factor * _measure_distance(test, past) + test.margin / 2 * _find_scale(test, past)
 
 
@@ -93,7 +92,7 @@ def describe_distances(test: GateHypotheses, past: Evidence, live: Evidence) -> 
             "its rows do not represent the traffic: stable predicts the classes in other"
             " proportions on live rows"
         )
-    if test.kind in _ON_CLASSES:
+    if test.kind in CLASS_METRICS:
         return f"the models disagree on {now:.2%} of the live rows and {then:.2%} of the backtest's"
     return f"the models differ by {sqrt(now):.3g} on live rows and {sqrt(then):.3g} in the backtest"
 
@@ -124,7 +123,7 @@ def count_labels(evidence: Evidence) -> int:
 def _sum_live_pairs(test: GateHypotheses, past: FloatArray, live: Evidence) -> FloatArray:
     """Leave out the cohorts that began before an upgrade, which lack the differences in score."""
     tally = live.paired.tally if live.paired else Tally()
-    if tally.review is None and test.kind not in _ON_CLASSES and _measure_distance(test, past):
+    if tally.review is None and test.kind not in CLASS_METRICS and _measure_distance(test, past):
         scored = [key for key, one in tally.cohorts.items() if any(one[table.VALUES][1:])]
         if tally.cohorts and min(tally.cohorts) not in scored:
             first = min(scored, default=max(tally.cohorts))
@@ -143,7 +142,7 @@ def _measure_distance(test: GateHypotheses, total: FloatArray) -> float:
     """Return the share of differing classes, or the mean squared difference of the scores."""
     pairs, _, _, stable, candidate, products = total[table.VALUES]
     changes = total[table.STRATA][table.LOWER :].sum()
-    summed = changes if test.kind in _ON_CLASSES else max(stable + candidate - 2 * products, 0.0)
+    summed = changes if test.kind in CLASS_METRICS else max(stable + candidate - 2 * products, 0.0)
     return float(summed / max(pairs, 1.0))
 
 
@@ -158,7 +157,8 @@ def _find_scale(test: GateHypotheses, total: FloatArray) -> float:
         Metric.COST: flagged,
         Metric.TOP_PRECISION: selected,
         Metric.WEIGHTED_RECALL: selected,
-        Metric.WEIGHTED_LOSS: 0.0,  # its unit depends on the objective
+        Metric.WEIGHTED_ACCURACY: 1.0,
+        Metric.RANKING: 1.0,
         Metric.PINBALL_LOSS: squared,
         Metric.BRIER_SCORE: mean,
         Metric.LOG_LOSS: mean / 4,
@@ -166,4 +166,5 @@ def _find_scale(test: GateHypotheses, total: FloatArray) -> float:
         Metric.MEAN_ABSOLUTE_ERROR: mean if test.in_target_unit else squared,
         Metric.PREDICTED_TOTAL: test.margin * (total[table.VALUES][1] / pairs) ** 2,
     }
-    return float(scales.get(test.kind, 1.0))
+    # A loss in an unknown unit, such as WeightedLoss, allows no extra distance.
+    return float(scales.get(test.kind, test.kind in CLASS_METRICS))

@@ -10,7 +10,7 @@ from typing import Any
 
 from sluice_core.api.default_gates import MIN_LABELS, MIN_POSITIVES
 from sluice_core.api.gate import ErrorCosts, OnHarm
-from sluice_core.api.metric import METRICS
+from sluice_core.api.metric import METRICS, POSITIVE_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric
 from sluice_core.tally import ModelObjective
 
@@ -18,10 +18,8 @@ DETECT, CLASSIFY, SCORE, AMOUNT = "detect", "classify", "score", "amount"
 ACCURACY_SCALE = 0.05
 """The margin is this times the square root of the error rate. Two similar models disagree about
 half as often as they are wrong, so a proof then takes about 2,000 labels at any error rate."""
-MIN_ACCURACY_MARGIN, DEFAULT_ACCURACY_MARGIN = 0.005, 0.02
+MIN_ACCURACY_MARGIN = 0.005
 MIN_ERROR_MARGIN, MAX_ERROR_MARGIN = 0.05, 0.1
-ON_POSITIVES = frozenset({Metric.DETECTION, Metric.TOP_PRECISION})
-"""The quality metrics that count only the labels of the positive class."""
 ALPHA = 0.002
 _PAUSE_ALPHA = 0.005
 _COST_RANGE = (1e-6, 1e8)
@@ -75,7 +73,7 @@ def choose_weighted_metric(objective: ModelObjective) -> Metric | None:
     if not objective.weight:
         return None
     metric = choose_quality_metric(objective)
-    if metric in ON_POSITIVES:
+    if metric in POSITIVE_METRICS:
         return Metric.WEIGHTED_RECALL
     return Metric.WEIGHTED_ACCURACY if metric is Metric.ACCURACY else Metric.WEIGHTED_LOSS
 
@@ -125,11 +123,7 @@ def list_aspects(objective: ModelObjective) -> Iterator[Gate]:
 
 def get_default_margin(metric: Metric) -> float:
     """Return the margin of a drafted gate if nothing is known about stable's errors."""
-    drafted = {
-        Metric.ACCURACY: DEFAULT_ACCURACY_MARGIN,
-        Metric.MEAN_ABSOLUTE_ERROR: MIN_ERROR_MARGIN,
-    }
-    return drafted.get(metric, METRICS[metric].margins[Comparison.PAIRED])
+    return METRICS[metric].margins[Comparison.PAIRED]
 
 
 def choose_accuracy_margin(error_rate: float, lead: float | None) -> float:
@@ -156,7 +150,7 @@ def build_main_gate(objective: ModelObjective, margin: float) -> Gate:
         comparison=Comparison.PAIRED,
         margin=margin,
         tolerance=margin / 2,
-        min_samples=MIN_POSITIVES if metric in ON_POSITIVES else MIN_LABELS,
+        min_samples=MIN_POSITIVES if metric in POSITIVE_METRICS else MIN_LABELS,
         # Losing light rows to win heavy ones is a trade-off. The weighted gate decides on harm.
         on_harm=OnHarm.PAUSE if objective.weight else None,
         costs=round_costs(objective.costs) if objective.costs else None,

@@ -1,14 +1,14 @@
 """Gate metrics and comparisons, and the defaults for each combination.
 
 `METRICS` defines each metric once. The types, the admission rules and their CEL, the rollout rules
-and the messages derive from it.
+and the messages derive from it. `sluice_judge.pairs.measures` has the losses, which need NumPy.
 """
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from types import MappingProxyType
-from typing import Any
+from typing import Any, Literal
 
 
 class GateRole(StrEnum):
@@ -128,6 +128,27 @@ class MetricDefinition:
     """For a rate: what a revision does in a bad event, as in "the candidate is slow"."""
     axis: str = ""
     """For a rate: the name of a bad event in plots."""
+    harm: str = ""
+    """The cause of a rollback, as in "rolled back, because it was too slow"."""
+    reads: Literal["classes", "flags", "scores", "numbers"] | None = None
+    """What a Paired gate compares with labels. Flags mark the rows of the positive class."""
+    scale: Literal["Change", "Difference", "Ratio", "Value"] = "Change"
+    """How a Paired gate's estimate relates to stable. A Change is a share of stable's value."""
+    is_higher_better: bool = False
+    """Whether a Paired gate's estimate rises with quality. Otherwise it estimates a loss."""
+    is_share: bool = False
+    """Whether the values of segments are shown as percentages."""
+    only_positives: bool = False
+    """Whether only the labels of positives count."""
+    is_weighted: bool = False
+    """Whether each row needs a weight. Tables and shadows can have one, canaries cannot."""
+    limits: Mapping[Comparison, str] = field(default_factory=dict)
+    """What a candidate does at a limit, if the usual phrase with `noun` or `predicate` does not
+    fit. `sluice.services.rollouts.hypotheses` fills in these templates."""
+    any_harm: str = ""
+    """The template for a gate without a tolerance, if the phrase with `predicate` does not fit."""
+    ratio_title: str = ""
+    """The title of the plot of a ratio, if "`noun`, relative to stable" does not fit."""
 
 
 NO_MARGIN = 0.0
@@ -142,6 +163,7 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="errors",
             predicate="fails requests",
             axis="failed",
+            harm="it failed too many requests",
         ),
         Metric.LATENCY_EXCEEDANCE: MetricDefinition(
             family=Family.FAILURES,
@@ -149,6 +171,7 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="slow responses",
             predicate="is slow",
             axis="slow",
+            harm="it was too slow",
         ),
         Metric.ACCURACY: MetricDefinition(
             family=Family.QUALITY,
@@ -156,29 +179,84 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="incorrect predictions",
             predicate="is wrong",
             axis="wrong",
+            harm="it was less accurate",
+            reads="classes",
+            scale="Difference",
+            is_higher_better=True,
+            is_share=True,
+            limits={
+                _PAIRED: (
+                    "loses {percent} {points} of accuracy against {baseline} on the same requests"
+                )
+            },
         ),
         Metric.MEAN_ABSOLUTE_ERROR: MetricDefinition(
             family=Family.QUALITY,
             margins={_RELATIVE: 1.1, _ABSOLUTE: NO_MARGIN, _PAIRED: 0.05},
             noun="mean error",
+            harm="its prediction errors were larger",
+            reads="numbers",
+            limits={
+                _RELATIVE: "has {bound} times stable's mean error",
+                _ABSOLUTE: "has a mean error of {bound}",
+            },
+            any_harm="has a higher mean error than {baseline}",
         ),
         Metric.PREDICTION_SHIFT: MetricDefinition(
-            family=Family.DISTRIBUTION, margins={_RELATIVE: 2.0, _PAIRED: 0.05}, noun="predictions"
+            family=Family.DISTRIBUTION,
+            margins={_RELATIVE: 2.0, _PAIRED: 0.05},
+            noun="predictions",
+            harm="its predictions differed too much",
+            scale="Value",
+            limits={
+                _RELATIVE: (
+                    "differs from stable by a factor of {bound} in the share of {some} class or bin"
+                ),
+                _PAIRED: "disagrees with stable on {percent}% of the same requests",
+            },
+            ratio_title="Share of the most shifted class or bin, relative to stable",
         ),
         Metric.FEATURE_DRIFT: MetricDefinition(
-            family=Family.DISTRIBUTION, margins={_ABSOLUTE: 2.0}, noun="inputs"
+            family=Family.DISTRIBUTION,
+            margins={_ABSOLUTE: 2.0},
+            noun="inputs",
+            harm="its inputs differed from those in training",
+            limits={
+                _ABSOLUTE: (
+                    "gets inputs that differ from training by a factor of {bound} in {some} bin"
+                )
+            },
+            ratio_title="Share of the most drifted bin, relative to training",
         ),
         Metric.SAMPLE_RATIO: MetricDefinition(
-            family=Family.DISTRIBUTION, margins={_ABSOLUTE: 1.25}, noun="requests"
+            family=Family.DISTRIBUTION,
+            margins={_ABSOLUTE: 1.25},
+            noun="requests",
+            harm="it did not get its share of the requests",
+            limits={_ABSOLUTE: "gets a share whose odds are off by a factor of {bound}"},
+            any_harm="does not receive its configured share of requests",
+            ratio_title="Odds of receiving a request, relative to the desired odds",
         ),
         Metric.LABEL_COVERAGE: MetricDefinition(
             family=Family.COVERAGE,
             margins={_RELATIVE: 1.25},
             noun="unlabelled predictions",
             axis="unlabelled",
+            harm="it got labels more or less often than stable",
+            limits={
+                _RELATIVE: (
+                    "differs from stable by a factor of {bound} in predictions without a label"
+                )
+            },
+            any_harm="gets labels more or less often than stable",
         ),
         Metric.BUSINESS_KPI: MetricDefinition(
-            family=Family.EVENTS, margins={_RELATIVE: 1.05}, noun="business metric"
+            family=Family.EVENTS,
+            margins={_RELATIVE: 1.05},
+            noun="business metric",
+            harm="it harmed a business metric",
+            limits={_RELATIVE: "lowers the business metric by a factor of {bound}"},
+            any_harm="has a lower business metric than stable",
         ),
         Metric.COUNTERS: MetricDefinition(
             family=Family.FAILURES,
@@ -186,12 +264,16 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="bad events",
             predicate="causes bad events",
             axis="bad events",
+            harm="it caused too many bad events",
         ),
         Metric.REJECTION_RATE: MetricDefinition(
             family=Family.FAILURES,
             margins={_RELATIVE: 0.04},
             noun="rejected requests",
             axis="rejected",
+            harm="it rejected too many requests",
+            limits={_RELATIVE: "raises the rejection rate by {percent} percentage {points}"},
+            any_harm="rejects more requests than stable",
         ),
         Metric.FEATURE_SKEW: MetricDefinition(
             family=Family.FEATURES,
@@ -199,45 +281,122 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             noun="rows with wrong features",
             predicate="receives wrong features",
             axis="wrong features",
+            harm="its features differed from those in training",
         ),
         Metric.DETECTION: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.1}, noun="recall"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.1},
+            noun="recall",
+            harm="its recall or precision was lower",
+            reads="flags",
+            scale="Ratio",
+            is_higher_better=True,
+            is_share=True,
+            only_positives=True,
+            limits={_PAIRED: "loses {percent}% of {baseline}'s recall{of_class}"},
+            ratio_title="Recall, relative to {baseline}",
         ),
         Metric.COST: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="mean cost"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="mean cost",
+            harm="its errors cost more",
+            reads="flags",
         ),
         Metric.CLASS_RECALL: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.5}, noun="recall by class"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.5},
+            noun="recall by class",
+            harm="it missed more rows of a class",
+            reads="classes",
+            scale="Ratio",
+            is_higher_better=True,
+            limits={
+                _PAIRED: (
+                    "loses {percent}% of {baseline}'s recall, plus {slack:g} points, in {classes}"
+                )
+            },
+            ratio_title="Recall of the class nearest to harm, relative to {baseline}",
         ),
         Metric.BRIER_SCORE: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="Brier score"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="Brier score",
+            harm="its probabilities were less accurate",
+            reads="scores",
         ),
         Metric.LOG_LOSS: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="log loss"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="log loss",
+            harm="its probabilities were less accurate",
+            reads="scores",
         ),
         Metric.RANKING: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.02}, noun="ROC AUC"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.02},
+            noun="ROC AUC",
+            harm="its ROC AUC was lower",
+            reads="scores",
+            scale="Difference",
+            is_higher_better=True,
+            only_positives=True,
+            limits={_PAIRED: "loses {bound} of ROC AUC against {baseline} on the same requests"},
         ),
         Metric.MEAN_SQUARED_ERROR: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="mean squared error"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="mean squared error",
+            harm="its prediction errors were larger",
+            reads="numbers",
         ),
         Metric.PREDICTED_TOTAL: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.1}, noun="predicted total"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.1},
+            noun="predicted total",
+            reads="numbers",
+            limits={_PAIRED: "moves the predicted total by {percent}%"},
         ),
         Metric.PINBALL_LOSS: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.05}, noun="pinball loss"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="pinball loss",
+            harm="its quantile forecasts were less accurate",
+            reads="numbers",
         ),
         Metric.TOP_PRECISION: MetricDefinition(
-            family=Family.QUALITY, margins={_PAIRED: 0.1}, noun="recall at capacity"
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.1},
+            noun="recall at capacity",
+            harm="its top rows had fewer positives",
+            reads="scores",
+            is_higher_better=True,
+            is_share=True,
+            only_positives=True,
         ),
         Metric.WEIGHTED_RECALL: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.1}, noun="weighted recall"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.1},
+            noun="weighted recall",
+            harm="its weighted recall was lower",
+            is_higher_better=True,
+            only_positives=True,
+            is_weighted=True,
         ),
         Metric.WEIGHTED_ACCURACY: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.02}, noun="weighted accuracy"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.02},
+            noun="weighted accuracy",
+            harm="its weighted accuracy was lower",
+            is_higher_better=True,
+            is_weighted=True,
         ),
         Metric.WEIGHTED_LOSS: MetricDefinition(
-            family=Family.ASPECT, margins={_PAIRED: 0.05}, noun="weighted loss"
+            family=Family.ASPECT,
+            margins={_PAIRED: 0.05},
+            noun="weighted loss",
+            harm="its weighted loss was higher",
+            is_weighted=True,
         ),
     }
 )
@@ -254,8 +413,13 @@ about 5,000 rows prove less than 0.1%. About 400 positives prove a tenth of a re
 """
 
 
+def select_metrics(matches: Callable[[MetricDefinition], bool]) -> frozenset[Metric]:
+    """Return the metrics whose definition matches."""
+    return frozenset(metric for metric, one in METRICS.items() if matches(one))
+
+
 def _select(*families: Family) -> frozenset[Metric]:
-    return frozenset(metric for metric, one in METRICS.items() if one.family in families)
+    return select_metrics(lambda one: one.family in families)
 
 
 COMPARISONS: Mapping[Metric, tuple[Comparison, ...]] = MappingProxyType(
@@ -271,22 +435,18 @@ LABEL_METRICS = _select(Family.QUALITY)
 """Metrics that compare predictions with labels. Their gates accept `by`."""
 TALLY_METRICS = _select(Family.QUALITY, Family.ASPECT)
 """Metrics whose Paired gates are judged on the ledger's pair log, and accept `labels`."""
-PAIRED_ONLY = frozenset(metric for metric, known in COMPARISONS.items() if known == (_PAIRED,))
+PAIRED_ONLY = select_metrics(lambda one: one.margins.keys() == {_PAIRED})
 """Metrics that need both predictions for a row. Their tolerance defaults to half of the margin."""
 ERROR_METRICS = frozenset({Metric.MEAN_ABSOLUTE_ERROR, Metric.MEAN_SQUARED_ERROR})
 """Metrics of a regression's errors. Their gates accept `error`."""
-REGRESSION_METRICS = ERROR_METRICS | {Metric.PINBALL_LOSS}
+FLAG_METRICS = select_metrics(lambda one: one.reads == "flags")
+CLASS_METRICS = select_metrics(lambda one: one.reads == "classes") | FLAG_METRICS
+SCORE_METRICS = select_metrics(lambda one: one.reads == "scores")
+NUMBER_METRICS = select_metrics(lambda one: one.reads == "numbers")
+REGRESSION_METRICS = NUMBER_METRICS & LABEL_METRICS
 """Metrics of prediction quality that apply only to regressions."""
-WEIGHTED_METRICS = frozenset(
-    {Metric.WEIGHTED_RECALL, Metric.WEIGHTED_ACCURACY, Metric.WEIGHTED_LOSS}
-)
-"""Metrics that need a weight for each row. Tables and shadows can have one, canaries cannot."""
-HIT_METRICS = frozenset({Metric.TOP_PRECISION, Metric.WEIGHTED_RECALL, Metric.WEIGHTED_ACCURACY})
-"""Metrics for which higher is better, and whose effect is a relative change."""
-POSITIVE_METRICS = frozenset(
-    {Metric.DETECTION, Metric.RANKING, Metric.TOP_PRECISION, Metric.WEIGHTED_RECALL}
-)
-"""Metrics for which only the labels of positives count."""
+WEIGHTED_METRICS = select_metrics(lambda one: one.is_weighted)
+POSITIVE_METRICS = select_metrics(lambda one: one.only_positives)
 VS_ANCHOR = "-vs-anchor"
 """Ends the name of a built-in gate that compares with the anchor; see `rollout.anchor_gates`."""
 COVERAGE_METRICS = _select(Family.COVERAGE)

@@ -14,6 +14,7 @@ from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.rows import Values, is_present
 from sluice_judge.policy import SCORE
 from sluice_judge.tables import PairTable
+from sluice_package.holdout_measures import compute_error_losses
 
 _CLIPPED = {
     "MeanSquaredError": "mean_squared_error",
@@ -97,9 +98,9 @@ def _iter_metrics(
 
 
 def _compute_losses(objective: ModelObjective, errors: FloatArray) -> FloatArray:
-    if quantile := objective.quantile:
-        return np.maximum(-quantile * errors, (1 - quantile) * errors)
-    return np.abs(errors) if objective.loss == "absolute" else np.square(errors)
+    if objective.quantile or objective.loss == "absolute":
+        return compute_error_losses(-errors, objective.quantile or None)
+    return np.square(errors)
 
 
 def _compute_auc(scores: FloatArray, is_positive: BoolArray) -> float:

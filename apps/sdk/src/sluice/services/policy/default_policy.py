@@ -9,12 +9,11 @@ from datetime import timedelta
 import yaml
 from sluice_core.api.default_gates import MAX_DURATION_FOR_RARE_CLASS, MAX_DURATION_WITH_LABELS
 from sluice_core.api.gate import MAX_SEGMENT_COLUMNS, Labels
-from sluice_core.api.metric import METRICS, WEIGHTED_METRICS, Metric
+from sluice_core.api.metric import METRICS, POSITIVE_METRICS, WEIGHTED_METRICS, Metric
 from sluice_core.api.scalars import format_with_days
 from sluice_core.tally import ModelObjective
 from sluice_core.text import to_one_line
 from sluice_judge.policy import (
-    ON_POSITIVES,
     build_main_gate,
     choose_accuracy_margin,
     choose_error_margin,
@@ -74,7 +73,7 @@ def build_quality_gate(package: ModelPackage) -> QualityGate:
     metric = choose_quality_metric(known)
     margin, origin = _choose_margin(metric, package)
     gate = build_main_gate(known, margin)
-    least, unit = gate.min_samples, "positives" if metric in ON_POSITIVES else "labels"
+    least, unit = gate.min_samples, "positives" if metric in POSITIVE_METRICS else "labels"
     fields = (
         f'metric: {metric}, comparison: Paired, margin: "{margin:g}",'
         f' tolerance: "{gate.tolerance:g}", minSamples: {least}'
@@ -88,7 +87,7 @@ def build_quality_gate(package: ModelPackage) -> QualityGate:
         origin += (
             " This gate ignores the weights, so it pauses the rollout instead of rolling back."
         )
-    is_rare = objective.goal is Goal.DETECT or metric in ON_POSITIVES
+    is_rare = objective.goal is Goal.DETECT or metric in POSITIVE_METRICS
     return QualityGate(
         name="quality",
         fields=fields,

@@ -11,15 +11,19 @@ from pathlib import Path
 from typing import Final
 
 from sluice_base.text import Option, Text
-from sluice_core.api.metric import REGRESSION_METRICS, WEIGHTED_METRICS, Metric
+from sluice_core.api.metric import (
+    FLAG_METRICS,
+    REGRESSION_METRICS,
+    SCORE_METRICS,
+    WEIGHTED_METRICS,
+    Metric,
+)
 from sluice_core.api.v1alpha1 import ModelDeployment, Spec
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.population import (
-    FLAG_METRICS,
     PRECISION,
     PREVALENCE,
-    SCORE_METRICS,
 )
 from sluice_operator.simulation.profile import Profile
 from sluice_operator.simulation.tallies import GROWTH

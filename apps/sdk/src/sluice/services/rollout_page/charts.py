@@ -2,14 +2,14 @@
 
 import math
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from sluice_core.api.metric import (
-    HIT_METRICS,
     METRICS,
     PAIRED_ONLY,
     RATIO_BY_CONSTANT,
+    Family,
     get_baseline,
 )
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
@@ -24,7 +24,6 @@ from sluice.services.rollouts.view import SHARE_METRICS
 Points = Sequence[tuple[float, GatePoint]]
 MAX_DOTS: Final = 12
 """A line with more points than this has no dots."""
-_TWO_SIDED: Final = {*RATIO_BY_CONSTANT, Metric.PREDICTION_SHIFT, Metric.LABEL_COVERAGE}
 _MARKS: Final = {"Promoting": "Promotion", "RollingBack": "Rollback"}
 
 
@@ -70,48 +69,39 @@ def find_unit(gate: Gate) -> Unit:
 
 
 def _find_paired_unit(gate: Gate) -> Unit:
+    known, baseline = METRICS[gate.metric], get_baseline(gate.name)
     margin, tolerance = gate.margin, build_hypotheses(gate).tolerance
-    title = f"Change in {METRICS[gate.metric].noun} from {get_baseline(gate.name)}"
-    change = Unit(title=title, format=_format_change, no_change=0, margins=(margin,))
-    match gate.metric:
-        case Metric.DETECTION | Metric.CLASS_RECALL:
-            scope = " of the class nearest to harm" if gate.metric is Metric.CLASS_RECALL else ""
-            return Unit(
-                title=f"Recall{scope}, relative to {get_baseline(gate.name)}",
-                format=_format_ratio,
-                no_change=1,
-                margins=(1 - margin,),
-                tolerance=1 - tolerance if tolerance else None,
-            )
-        case Metric.RANKING:
-            return replace(
-                change, format="{:+.3f}".format, margins=(-margin,), tolerance=-tolerance
-            )
-        case metric if metric in HIT_METRICS:
-            return replace(change, margins=(-margin,), tolerance=-tolerance)
-        case Metric.PREDICTED_TOTAL:
-            return replace(change, margins=(margin, -margin))
-        case _:
-            return replace(change, tolerance=tolerance)
+    if known.scale == "Ratio":
+        return Unit(
+            title=known.ratio_title.format(baseline=baseline),
+            format=_format_ratio,
+            no_change=1,
+            margins=(1 - margin,),
+            tolerance=1 - tolerance if tolerance else None,
+        )
+    sign, is_total = -1 if known.is_higher_better else 1, gate.metric is Metric.PREDICTED_TOTAL
+    return Unit(
+        title=f"Change in {known.noun} from {baseline}",
+        format="{:+.3f}".format if known.scale == "Difference" else _format_change,
+        no_change=0,
+        margins=(margin, -margin) if is_total else (sign * margin,),
+        tolerance=None if is_total else sign * tolerance,
+    )
 
 
 def _find_ratio_unit(gate: Gate) -> Unit:
-    titles = {
-        Metric.SAMPLE_RATIO: "Odds of receiving a request, relative to the desired odds",
-        Metric.FEATURE_DRIFT: "Share of the most drifted bin, relative to training",
-        Metric.PREDICTION_SHIFT: "Share of the most shifted class or bin, relative to stable",
-    }
+    known = METRICS[gate.metric]
+    title = known.ratio_title or f"{known.noun.capitalize()}, relative to stable"
     margins: tuple[float, ...] = (gate.margin,)
     if gate.metric is Metric.BUSINESS_KPI:
         margins = (1 / gate.margin,)
         if gate.kpi and (gate.kpi.lowest or 0) < 0:  # the judge's estimate is then shifted
-            titles[gate.metric] = "Business metric above its lowest value, relative to stable"
+            title = "Business metric above its lowest value, relative to stable"
             margins = ()  # the margin applies to the ratio of the unshifted means
-    elif gate.metric in _TWO_SIDED:
+    elif known.family in {Family.DISTRIBUTION, Family.COVERAGE}:  # both directions harm
         margins = (gate.margin, 1 / gate.margin)
     return Unit(
-        title=titles.get(gate.metric)
-        or f"{METRICS[gate.metric].noun.capitalize()}, relative to stable",
+        title=title,
         format=_format_ratio,
         no_change=1,
         margins=margins,

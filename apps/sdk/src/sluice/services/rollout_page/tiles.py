@@ -5,7 +5,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from sluice_core.api.metric import METRICS, get_baseline
+from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT, get_baseline
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.pairs.findings import list_pair_figures
@@ -32,7 +32,6 @@ MAX_FIGURES: Final = 6
 """Of many classes, those that lose the most recall are shown."""
 MAX_SEGMENT_TILES: Final = 6
 """Further segments of a gate are rows in a table."""
-_ABOUT_ONE_MODEL: Final = frozenset({Metric.SAMPLE_RATIO, Metric.FEATURE_DRIFT})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -217,7 +216,7 @@ def _build_tile(
         tile,
         bars=bars,
         chart=replace(chart, title=f"{chart.title}, over all segments") if tile.segments else chart,
-        compares=unit.no_change is not None and gate.metric not in _ABOUT_ONE_MODEL,
+        compares=unit.no_change is not None and gate.metric not in RATIO_BY_CONSTANT,
         more_charts=[one for one in more if one is not None],
     )
 

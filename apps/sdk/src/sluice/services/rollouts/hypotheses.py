@@ -1,6 +1,6 @@
 """States in plain words what a gate tests. Harm and safety have different limits."""
 
-from sluice_core.api.metric import HIT_METRICS, METRICS, PAIRED_ONLY, get_baseline
+from sluice_core.api.metric import METRICS, PAIRED_ONLY, get_baseline
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.pairs.recall import HALF, MANY_TIMES, SLACK, compute_flag_limits
@@ -95,67 +95,39 @@ def describe_segment_limits(gate: Gate) -> str:
 
 
 def _describe_any_difference(gate: Gate) -> str:
-    baseline = get_baseline(gate.name)
-    other = {
-        Metric.SAMPLE_RATIO: "does not receive its configured share of requests",
-        Metric.LABEL_COVERAGE: "gets labels more or less often than stable",
-        Metric.BUSINESS_KPI: "has a lower business metric than stable",
-        Metric.MEAN_ABSOLUTE_ERROR: f"has a higher mean error than {baseline}",
-        Metric.REJECTION_RATE: "rejects more requests than stable",
-    }
+    baseline, known = get_baseline(gate.name), METRICS[gate.metric]
     if gate.positive is not None:
         return f"misses the class {gate.positive!r} more often than {baseline}"
-    return other.get(gate.metric) or f"{METRICS[gate.metric].predicate} more often than {baseline}"
+    return (
+        known.any_harm.format(baseline=baseline) or f"{known.predicate} more often than {baseline}"
+    )
 
 
 def _describe(gate: Gate, side: str, limit: float) -> str:
     bound, percent = f"{side} than {limit:g}", f"{side} than {100 * limit:g}"
     in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
-    points = "point" if percent.endswith(" 1") else "points"
     some, relation = ("some", "above") if side == "more" else ("every", "below")
     of_class = "" if gate.positive is None else f" of the class {gate.positive!r}"
-    baseline = get_baseline(gate.name)
+    baseline, known = get_baseline(gate.name), METRICS[gate.metric]
     classes = "some class" if side == "more" else f"every class that {baseline} regularly finds"
-    classes = classes if gate.positive is None else f"the class {gate.positive!r}"
-    own: dict[tuple[Metric, Comparison | None], str] = {
-        (Metric.DETECTION, None): f"loses {percent}% of {baseline}'s recall{of_class}",
-        (Metric.CLASS_RECALL, None): (
-            f"loses {percent}% of {baseline}'s recall, plus {100 * SLACK:g} points, in {classes}"
-        ),
-        (Metric.RANKING, None): f"loses {bound} of ROC AUC against {baseline} on the same requests",
-        (Metric.PREDICTED_TOTAL, None): f"moves the predicted total by {percent}%",
-        (Metric.ACCURACY, Comparison.PAIRED): (
-            f"loses {percent} {points} of accuracy against {baseline} on the same requests"
-        ),
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.RELATIVE): f"has {bound} times stable's mean error",
-        (Metric.MEAN_ABSOLUTE_ERROR, Comparison.ABSOLUTE): f"has a mean error of {bound}",
-        (Metric.PREDICTION_SHIFT, Comparison.PAIRED): (
-            f"disagrees with stable on {percent}% of the same requests"
-        ),
-        (Metric.PREDICTION_SHIFT, Comparison.RELATIVE): (
-            f"differs from stable by a factor of {bound} in the share of {some} class or bin"
-        ),
-        (Metric.FEATURE_DRIFT, None): (
-            f"gets inputs that differ from training by a factor of {bound} in {some} bin"
-        ),
-        (Metric.SAMPLE_RATIO, None): f"gets a share whose odds are off by a factor of {bound}",
-        (Metric.LABEL_COVERAGE, None): (
-            f"differs from stable by a factor of {bound} in predictions without a label"
-        ),
-        (Metric.BUSINESS_KPI, None): f"lowers the business metric by a factor of {bound}",
-        (Metric.REJECTION_RATE, None): (
-            f"raises the rejection rate by {percent} percentage {points}"
-        ),
-    }
-    if text := own.get((gate.metric, gate.comparison)) or own.get((gate.metric, None)):
-        return text
-    noun, rows = METRICS[gate.metric].noun, of_class and f" on rows{of_class}"
-    if gate.metric in HIT_METRICS:
+    if template := known.limits.get(gate.comparison):
+        return template.format(
+            bound=bound,
+            percent=percent,
+            points="point" if percent.endswith(" 1") else "points",
+            some=some,
+            baseline=baseline,
+            of_class=of_class,
+            classes=classes if gate.positive is None else f"the class {gate.positive!r}",
+            slack=100 * SLACK,
+        )
+    noun, rows = known.noun, of_class and f" on rows{of_class}"
+    if gate.comparison is Comparison.PAIRED and known.is_higher_better:
         return f"loses {percent}% of {baseline}'s {noun}"
     if gate.comparison is Comparison.PAIRED:
         return (
             f"increases the {noun} by {bound if in_target else f'{percent}%'} on the same requests"
         )
     if gate.comparison is Comparison.ABSOLUTE:
-        return f"{METRICS[gate.metric].predicate} {percent}% of the time{rows}"
+        return f"{known.predicate} {percent}% of the time{rows}"
     return f"has a rate of {noun} {relation} {limit:g} times that of stable{rows}"

@@ -3,7 +3,7 @@
 from typing import Final
 
 from sluice_core.api.holds import HoldKind
-from sluice_core.api.metric import Metric
+from sluice_core.api.metric import METRICS
 from sluice_core.tally import Unpaired
 from sluice_judge.pair_evidence import Concern, LabelProblem
 
@@ -56,32 +56,7 @@ CAUSES: Final = {
     "NotReadyWithTraffic": ", because it became unavailable",
     "NotReadyAfterRestart": ", because it became unavailable",
 }
-HARMS: Final[dict[str, str]] = {
-    Metric.ERROR_RATE: "it failed too many requests",
-    Metric.LATENCY_EXCEEDANCE: "it was too slow",
-    Metric.ACCURACY: "it was less accurate",
-    Metric.MEAN_ABSOLUTE_ERROR: "its prediction errors were larger",
-    Metric.MEAN_SQUARED_ERROR: "its prediction errors were larger",
-    Metric.DETECTION: "its recall or precision was lower",
-    Metric.PINBALL_LOSS: "its quantile forecasts were less accurate",
-    Metric.TOP_PRECISION: "its top rows had fewer positives",
-    Metric.WEIGHTED_RECALL: "its weighted recall was lower",
-    Metric.WEIGHTED_ACCURACY: "its weighted accuracy was lower",
-    Metric.WEIGHTED_LOSS: "its weighted loss was higher",
-    Metric.COST: "its errors cost more",
-    Metric.CLASS_RECALL: "it missed more rows of a class",
-    Metric.BRIER_SCORE: "its probabilities were less accurate",
-    Metric.LOG_LOSS: "its probabilities were less accurate",
-    Metric.RANKING: "its ROC AUC was lower",
-    Metric.BUSINESS_KPI: "it harmed a business metric",
-    Metric.REJECTION_RATE: "it rejected too many requests",
-    Metric.PREDICTION_SHIFT: "its predictions differed too much",
-    Metric.FEATURE_SKEW: "its features differed from those in training",
-    Metric.FEATURE_DRIFT: "its inputs differed from those in training",
-    Metric.SAMPLE_RATIO: "it did not get its share of the requests",
-    Metric.LABEL_COVERAGE: "it got labels more or less often than stable",
-    Metric.COUNTERS: "it caused too many bad events",
-}
+HARMS: Final[dict[str, str]] = {name: one.harm for name, one in METRICS.items() if one.harm}
 CONCERNS: Final[dict[str, str]] = {
     Concern.FLAGS_MOVED: "it trades recall against precision",
     Concern.TOTAL_MOVED: "no labels justify the change",

@@ -6,7 +6,7 @@ from typing import Any
 
 from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import Hold, HoldKind, build_change_hold
-from sluice_core.api.metric import Metric
+from sluice_core.api.metric import select_metrics
 from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import EXTERNAL_PREFIX, format_model
 from sluice_core.phase import TRIAL_PHASES, show_log_outcome
@@ -18,7 +18,7 @@ from sluice_operator.registry.uri import parse_version
 
 RolloutView = dict[str, Any]
 """What `sluice rollout get -o json` prints."""
-SHARE_METRICS = frozenset({Metric.ACCURACY, Metric.DETECTION, Metric.TOP_PRECISION})
+SHARE_METRICS = select_metrics(lambda one: one.is_share)
 """The metrics whose segments show a percentage."""
 _CONCERNS: Mapping[str, str] = {
     Concern.RECENT_LOSS: "Recent loss",

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 
-from sluice_core.api.metric import Metric
+from sluice_core.api.metric import SCORE_METRICS, Metric
 from sluice_core.api.server import SERVER_PREFIX, Method, Server, is_server_uri
 from sluice_core.api.v1alpha1 import BackendType, Model, Spec, StrategyType
 from sluice_core.api.validation.rule import Rule, SectionRules
@@ -12,7 +12,7 @@ _MODEL = SectionRules(lambda spec: spec.model)
 _RELAYED = SectionRules(lambda spec: spec.model if spec.model.is_relayed else None)
 _RESPONSE = SectionRules(lambda spec: spec.model.response)
 _SETTINGS = [name for name in (*Server.model_fields, "baseline") if name != "secret_name"]
-_SCORE_METRICS = [one.value for one in (Metric.BRIER_SCORE, Metric.LOG_LOSS, Metric.RANKING)]
+_SCORE_METRICS = [one.value for one in sorted(SCORE_METRICS - {Metric.TOP_PRECISION})]
 _MIRRORING_TYPES = [StrategyType.SHADOW.value, StrategyType.BLUE_GREEN.value]
 _BINARY = 2
 _DOT_SEGMENT = "//|/[.][.]?(/|$)"
