@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+from pydantic.alias_generators import to_camel
+
 from sluice_core.api.gate import KeyFigure, PerUser
 from sluice_core.api.metric import (
     ALPHA,
@@ -95,10 +97,13 @@ def cel_alpha(gate: str) -> str:
     return f"(has({gate}.alpha) ? double({gate}.alpha) : {default})"
 
 
+def _is_paired(gate: Gate) -> bool:
+    return gate.comparison is Comparison.PAIRED
+
+
 def _is_rate(gate: Gate) -> bool:
     by_constant = gate.comparison is Comparison.ABSOLUTE and gate.metric not in NO_RATES
-    paired = gate.comparison is Comparison.PAIRED
-    differing = paired and gate.metric is Metric.PREDICTION_SHIFT
+    differing = _is_paired(gate) and gate.metric is Metric.PREDICTION_SHIFT
     return by_constant or differing or gate.metric is Metric.REJECTION_RATE
 
 
@@ -116,53 +121,14 @@ def _metric_knows_the_comparison(gate: Gate) -> str:
     )
 
 
-def _rate_needs_a_margin(gate: Gate) -> str:
-    if not _is_rate(gate) or gate.margin != NO_MARGIN:
-        return ""
-    return ".margin: missing or 0; set the highest acceptable rate, for example 0.01"
-
-
-def _margin_is_a_ratio(gate: Gate) -> str:
-    if not _is_ratio(gate) or gate.margin > 1:
-        return ""
-    return f".margin: {gate.margin:g} is not a ratio above 1; use a value such as 1.5"
-
-
-def _margin_is_a_rate(gate: Gate) -> str:
-    if not _is_rate(gate) or gate.margin < 1:
-        return ""
-    return f".margin: {gate.margin:g} is not a rate between 0 and 1; use a value such as 0.01"
-
-
-def _margin_is_a_loss(gate: Gate) -> str:
-    if gate.comparison is not Comparison.PAIRED or gate.metric is not Metric.ACCURACY:
-        return ""
-    if gate.margin < 1:
-        return ""
-    return f".margin: {gate.margin:g} is not an accuracy loss below 1; use a value such as 0.02"
-
-
-def _margin_is_a_share(gate: Gate) -> str:
-    if gate.metric not in PAIRED_ONLY or gate.margin < 1:
-        return ""
-    return f".margin: {gate.margin:g} is not a share below 1; use a value such as 0.05"
+def _has_target_unit(gate: Gate) -> bool:
+    return gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
 
 
 def _is_in_target_unit(gate: Gate) -> bool:
     """Return whether the margin is in the unit of the target, rather than a share or ratio."""
-    if gate.metric is not Metric.MEAN_ABSOLUTE_ERROR:
-        return False
-    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
-    return gate.comparison is Comparison.ABSOLUTE or in_target
-
-
-def _error_needs_a_margin(gate: Gate) -> str:
-    if not _is_in_target_unit(gate) or gate.margin != NO_MARGIN:
-        return ""
-    return (
-        ".margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
-        " example 2.5"
-    )
+    has_unit = gate.comparison is Comparison.ABSOLUTE or _has_target_unit(gate)
+    return gate.metric is Metric.MEAN_ABSOLUTE_ERROR and has_unit
 
 
 def _highest_error_is_over_the_margin(gate: Gate) -> str:
@@ -177,50 +143,10 @@ def _highest_error_is_over_the_margin(gate: Gate) -> str:
     )
 
 
-def _target_unit_needs_pairs(gate: Gate) -> str:
-    in_target = gate.error is not None and gate.error.margin_unit is MarginUnit.TARGET
-    if not in_target or gate.comparison is not Comparison.RELATIVE:
-        return ""
-    return (
-        ".error.marginUnit: the margin of a Relative gate is a ratio and has no unit; remove it, or"
-        " set comparison: Paired"
-    )
-
-
 def _counts_labels(gate: Gate) -> bool:
     if gate.metric in LABEL_METRICS:
-        return gate.comparison is not Comparison.PAIRED
+        return not _is_paired(gate)
     return gate.metric in COVERAGE_METRICS
-
-
-def _labels_are_needed(gate: Gate) -> str:
-    if not _counts_labels(gate) or gate.labels is not None:
-        return ""
-    return ".labels: missing; set how long to wait for labels, for example {maturity: 24h}"
-
-
-def _labels_are_not_needed(gate: Gate) -> str:
-    if gate.metric in TALLY_METRICS | COVERAGE_METRICS or gate.labels is None:
-        return ""
-    return (
-        f".labels: a {gate.metric} gate with comparison {gate.comparison} does not use this field;"
-        " remove it"
-    )
-
-
-def _label_options_need_pairs(gate: Gate) -> str:
-    labels = gate.labels
-    if labels is None or gate.comparison is Comparison.PAIRED:
-        return ""
-    is_plain = labels.default is None and labels.assume_random is None
-    return "" if is_plain else f".{_LABEL_OPTIONS}"
-
-
-def _positive_is_supported(gate: Gate) -> str:
-    is_split = gate.metric is Metric.ACCURACY and gate.comparison is not Comparison.PAIRED
-    if gate.positive is None or gate.metric in _WITH_POSITIVE:
-        return ""
-    return "" if is_split and not gate.by else f".{_POSITIVE}"
 
 
 def _error_is_not_needed(gate: Gate) -> str:
@@ -232,41 +158,6 @@ def _error_is_not_needed(gate: Gate) -> str:
         )
     has_unit = gate.error.margin_unit is not None
     return f".error.marginUnit: not supported for {gate.metric}; remove it" if has_unit else ""
-
-
-def _only_for_metric(
-    metric: Metric, field: str, example: str
-) -> tuple[Callable[[Gate], str], Callable[[Gate], str]]:
-    """Return two checks: that one metric has the field, and that other metrics do not."""
-
-    def needed(gate: Gate) -> str:
-        if gate.metric is not metric or getattr(gate, field) is not None:
-            return ""
-        return f".{field}: missing; {metric} requires it, for example {example}"
-
-    def not_needed(gate: Gate) -> str:
-        if gate.metric is metric or getattr(gate, field) is None:
-            return ""
-        return f".{field}: not supported for {gate.metric}; remove it, or set metric: {metric}"
-
-    return needed, not_needed
-
-
-_KPI = "{name: purchase, maturity: 24h}"
-_COUNTERS = "{bad: failures_total, total: attempts_total}"
-_kpi_is_needed, _kpi_is_not_needed = _only_for_metric(Metric.BUSINESS_KPI, "kpi", _KPI)
-_counters_are_needed, _counters_are_not_needed = _only_for_metric(
-    Metric.COUNTERS, "counters", _COUNTERS
-)
-_COSTS = "{falsePositive: '1', falseNegative: '20'}"
-_costs_are_needed, _costs_are_not_needed = _only_for_metric(Metric.COST, "costs", _COSTS)
-_LABEL_OPTIONS = "labels: only Paired gates support default and assumeRandom; remove them"
-_WITH_POSITIVE = frozenset({Metric.DETECTION, Metric.COST, Metric.CLASS_RECALL})
-_POSITIVE = (
-    "positive: only supported for Detection, Cost, ClassRecall, and Accuracy on split traffic"
-    " without `by`; remove it"
-)
-_, _threshold_is_not_needed = _only_for_metric(Metric.LATENCY_EXCEEDANCE, "threshold", "250ms")
 
 
 KPI_SPAN = (
@@ -283,57 +174,12 @@ def has_valid_span(kpi: KeyFigure) -> bool:
     return max(kpi.lowest, 0) < kpi.highest
 
 
-def _kpi_has_a_span(gate: Gate) -> str:
-    if gate.kpi is None or has_valid_span(gate.kpi):
-        return ""
-    return ".kpi: highest must be greater than lowest and than 0; set both, or neither"
-
-
-_PER_USER = "perUser: needs a kpi, with lowest and highest for a mean; add them, or remove it"
-
-
-def _per_user_fits(gate: Gate) -> str:
-    is_complete = gate.kpi and (gate.per_user is PerUser.SUM or gate.kpi.highest is not None)
-    return "" if gate.per_user is None or is_complete else f".{_PER_USER}"
-
-
 def _threshold_is_an_edge(gate: Gate) -> str:
     if gate.threshold is None or gate.threshold in map(parse_duration, LATENCY_EDGES):
         return ""
     return (
         f".threshold: {format_duration(gate.threshold)} is not a latency histogram bucket boundary;"
         f" use one of {', '.join(LATENCY_EDGES)}"
-    )
-
-
-def _constant_latency_needs_a_threshold(gate: Gate) -> str:
-    absolute = gate.comparison is Comparison.ABSOLUTE
-    if gate.metric is not Metric.LATENCY_EXCEEDANCE or not absolute or gate.threshold is not None:
-        return ""
-    return (
-        ".threshold: missing; set the latency above which an Absolute gate counts a response as"
-        " slow, for example 250ms"
-    )
-
-
-def _answer_is_not_needed(gate: Gate) -> str:
-    if gate.answer is None:
-        return ""
-    if gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE:
-        return ""
-    return (
-        f".answer: not supported for {gate.metric} with comparison {gate.comparison}; remove it, or"
-        f" set metric: {Metric.PREDICTION_SHIFT} and comparison: {Comparison.RELATIVE}"
-    )
-
-
-def _segments_are_supported(gate: Gate) -> str:
-    compares_errors = gate.metric in LABEL_METRICS
-    if gate.by is None or (compares_errors and gate.comparison is not Comparison.ABSOLUTE):
-        return ""
-    return (
-        f".by: segments are not supported for {gate.metric} with comparison {gate.comparison};"
-        " remove it"
     )
 
 
@@ -363,37 +209,70 @@ def _tolerance_is_within_the_margin(gate: Gate) -> str:
     )
 
 
-def _max_burst_is_supported(gate: Gate) -> str:
-    if gate.max_burst is None or gate.metric in BURST_METRICS:
-        return ""
-    return f".maxBurst: not supported for {gate.metric}; remove it"
-
-
-def _confirm_bursts_is_supported(gate: Gate) -> str:
-    if gate.confirm_bursts is None or gate.metric in BURST_METRICS:
-        return ""
-    return f".confirmBursts: not supported for {gate.metric}; remove it"
-
-
-def _late_harm_is_supported(gate: Gate) -> str:
-    if gate.detect_late_harm is None or gate.metric in LATE_HARM_METRICS:
-        return ""
-    return f".detectLateHarm: not supported for {gate.metric}; remove it"
-
-
-def _days_are_supported(gate: Gate) -> str:
-    compares_models = gate.comparison is not Comparison.ABSOLUTE and gate.metric in TALLY_METRICS
-    if gate.min_days is None or compares_models:
-        return ""
-    return ".minDays: only gates that compare models on labels count days; use minDuration"
-
-
 def _build_rule(
-    name: str, cel: str, message: str, check: Callable[[Gate], str] | None, at: str = _GATE
+    name: str,
+    cel: str,
+    message: str,
+    holds: Callable[[Gate], bool] | None = None,
+    detail: str = "",
+    *,
+    check: Callable[[Gate], str] | None = None,
+    at: str = _GATE,
 ) -> Rule:
+    """Return a rule about one gate.
+
+    Args:
+        name: The rule's identifier.
+        cel: The condition for the API server.
+        message: The API server's message, which cannot include the gate's values.
+        holds: The same condition in Python, unless the field's type enforces it.
+        detail: A template with the variable `gate` that replaces `message` in Python.
+        check: Replaces `holds` and `detail` if the message needs more than a template.
+        at: The path of CEL's `self`.
+    """
+
+    def check_holds(gate: Gate) -> str:
+        return "" if not holds or holds(gate) else f".{detail.format(gate=gate) or message}"
+
+    check = check_holds if holds else check
     return Rule(name=name, at=at, cel=cel, message=message, check_gate=check, kinds=WITH_GATES)
 
 
+def _allow_field(name: str, field: str, metrics: frozenset[Metric]) -> Rule:
+    """Return the rule that only these metrics accept the field."""
+    key = to_camel(field)
+    return _build_rule(
+        name,
+        f"!has(self.{key}) || self.metric in {_cel_list(metrics)}",
+        f"{key}: not supported for this metric; remove it",
+        lambda gate: getattr(gate, field) is None or gate.metric in metrics,
+        f"{key}: not supported for {{gate.metric}}; remove it",
+    )
+
+
+def _reserve_field(name: str, field: str, metric: Metric, prefix: str = "") -> Rule:
+    """Return the rule that only this metric accepts the field."""
+    return _build_rule(
+        name,
+        f"self.metric == '{metric}' || !has(self.{field})",
+        f"{field}: only supported for {prefix}{metric}; remove it, or change the metric",
+        lambda gate: gate.metric is metric or getattr(gate, field) is None,
+        f"{field}: not supported for {{gate.metric}}; remove it, or set metric: {metric}",
+    )
+
+
+def _require_field(name: str, field: str, metric: Metric, example: str) -> Rule:
+    """Return the rule that this metric needs the field."""
+    return _build_rule(
+        name,
+        f"self.metric != '{metric}' || has(self.{field})",
+        f"{field}: missing; {metric} requires it, for example {example}",
+        lambda gate: gate.metric is not metric or getattr(gate, field) is not None,
+    )
+
+
+_COSTS = "{falsePositive: '1', falseNegative: '20'}"
+_WITH_POSITIVE = frozenset({Metric.DETECTION, Metric.COST, Metric.CLASS_RECALL})
 _IS_COVERAGE = " || ".join(f"self.metric == '{one}'" for one in sorted(COVERAGE_METRICS))
 _COUNTS_LABELS = (
     f"({_IS_COVERAGE} || (self.metric in {_cel_list(LABEL_METRICS)} && {_COMPARISON} != 'Paired'))"
@@ -410,47 +289,54 @@ MARGIN = (
         f" : self.metric in {_comparable_by(Comparison.PAIRED)}",
         "comparison: not supported for this metric; remove it to use the default, or see the table"
         " of metrics in the ModelDeployment documentation",
-        _metric_knows_the_comparison,
+        check=_metric_knows_the_comparison,
     ),
     _build_rule(
         "rate-needs-a-margin",
         f"!{_IS_RATE} || (has(self.margin) ? double(self.margin) > 0.0"
         " : self.metric in ['PredictionShift', 'RejectionRate', 'FeatureSkew'])",
         "margin: missing or 0; set the highest acceptable rate, for example '0.01'",
-        _rate_needs_a_margin,
+        lambda gate: not _is_rate(gate) or gate.margin != NO_MARGIN,
+        "margin: missing or 0; set the highest acceptable rate, for example 0.01",
     ),
     _build_rule(
         "margin-is-a-ratio",
         f"!{_IS_RATIO} || !has(self.margin) || double(self.margin) > 1.0",
         "margin: must be a ratio above 1 for this gate; use a value such as '1.5'",
-        _margin_is_a_ratio,
+        lambda gate: not _is_ratio(gate) or gate.margin > 1,
+        "margin: {gate.margin:g} is not a ratio above 1; use a value such as 1.5",
     ),
     _build_rule(
         "margin-is-a-rate",
         f"!{_IS_RATE} || !has(self.margin) || double(self.margin) < 1.0",
         "margin: must be a rate between 0 and 1 for this gate; use a value such as '0.01'",
-        _margin_is_a_rate,
+        lambda gate: not _is_rate(gate) or gate.margin < 1,
+        "margin: {gate.margin:g} is not a rate between 0 and 1; use a value such as 0.01",
     ),
     _build_rule(
         "margin-is-a-loss",
         f"{_COMPARISON} != 'Paired' || self.metric != 'Accuracy' || !has(self.margin)"
         " || double(self.margin) < 1.0",
         "margin: must be an accuracy loss below 1 for a Paired gate; use a value such as '0.02'",
-        _margin_is_a_loss,
+        lambda gate: not _is_paired(gate) or gate.metric is not Metric.ACCURACY or gate.margin < 1,
+        "margin: {gate.margin:g} is not an accuracy loss below 1; use a value such as 0.02",
     ),
     _build_rule(
         "margin-is-a-share",
         f"!(self.metric in {_cel_list(PAIRED_ONLY)}) || !has(self.margin)"
         " || double(self.margin) < 1.0",
         "margin: must be a share below 1 for this metric; use a value such as '0.05'",
-        _margin_is_a_share,
+        lambda gate: gate.metric not in PAIRED_ONLY or gate.margin < 1,
+        "margin: {gate.margin:g} is not a share below 1; use a value such as 0.05",
     ),
     _build_rule(
         "error-needs-a-margin",
         f"!{_IS_IN_TARGET_UNIT} || (has(self.margin) && double(self.margin) > 0.0)",
         "margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
         " example '2.5'",
-        _error_needs_a_margin,
+        lambda gate: not _is_in_target_unit(gate) or gate.margin != NO_MARGIN,
+        "margin: missing or 0; set the acceptable mean error in the unit of the target column, for"
+        " example 2.5",
     ),
     _build_rule(
         "tolerance-is-supported",
@@ -461,7 +347,7 @@ MARGIN = (
         " && (self.metric != 'LatencyExceedance' || has(self.threshold)))",
         "tolerance: not supported for this metric and comparison, or for LatencyExceedance without"
         " a threshold; remove it",
-        _tolerance_is_supported,
+        check=_tolerance_is_supported,
     ),
     _build_rule(
         "tolerance-is-within-the-margin",
@@ -469,33 +355,21 @@ MARGIN = (
         f" && (!{_IS_RATIO} || double(self.tolerance) >= 1.0))",
         "tolerance: requires an explicit margin, must not exceed it, and must be at least 1 if it"
         " is a ratio; correct it, or remove it",
-        _tolerance_is_within_the_margin,
+        check=_tolerance_is_within_the_margin,
     ),
-    _build_rule(
-        "max-burst-is-supported",
-        f"!has(self.maxBurst) || self.metric in {_cel_list(BURST_METRICS)}",
-        "maxBurst: not supported for this metric; remove it",
-        _max_burst_is_supported,
-    ),
-    _build_rule(
-        "confirm-bursts-is-supported",
-        f"!has(self.confirmBursts) || self.metric in {_cel_list(BURST_METRICS)}",
-        "confirmBursts: not supported for this metric; remove it",
-        _confirm_bursts_is_supported,
-    ),
-    _build_rule(
-        "late-harm-is-supported",
-        f"!has(self.detectLateHarm) || self.metric in {_cel_list(LATE_HARM_METRICS)}",
-        "detectLateHarm: not supported for this metric; remove it",
-        _late_harm_is_supported,
-    ),
+    _allow_field("max-burst-is-supported", "max_burst", BURST_METRICS),
+    _allow_field("confirm-bursts-is-supported", "confirm_bursts", BURST_METRICS),
+    _allow_field("late-harm-is-supported", "detect_late_harm", LATE_HARM_METRICS),
     _build_rule(
         "days-are-supported",
         "!has(self.minDays) || (self.metric in ['Accuracy', 'MeanAbsoluteError']"
         f" ? {_COMPARISON} != 'Absolute'"
         f" : self.metric != 'PredictionShift' && {_COMPARISON} == 'Paired')",
         "minDays: only gates that compare models on labels count days; use minDuration",
-        _days_are_supported,
+        lambda gate: (
+            gate.min_days is None
+            or (gate.metric in TALLY_METRICS and gate.comparison is not Comparison.ABSOLUTE)
+        ),
     ),
 )
 FIELD = (
@@ -503,72 +377,69 @@ FIELD = (
         "labels-are-needed",
         f"!{_COUNTS_LABELS} || has(self.labels)",
         "labels: missing; set how long to wait for labels, for example {maturity: 24h}",
-        _labels_are_needed,
+        lambda gate: not _counts_labels(gate) or gate.labels is not None,
     ),
     _build_rule(
         "labels-are-not-needed",
         f"self.metric in {_cel_list(TALLY_METRICS | COVERAGE_METRICS)} || !has(self.labels)",
         "labels: this metric does not use labels; remove it",
-        _labels_are_not_needed,
+        lambda gate: gate.metric in TALLY_METRICS | COVERAGE_METRICS or gate.labels is None,
+        "labels: a {gate.metric} gate with comparison {gate.comparison} does not use this field;"
+        " remove it",
     ),
     _build_rule(
         "label-options-need-pairs",
         f"!has(self.labels) || {cel_is_paired('self')}"
         " || !(has(self.labels.default) || has(self.labels.assumeRandom))",
-        _LABEL_OPTIONS,
-        _label_options_need_pairs,
+        "labels: only Paired gates support default and assumeRandom; remove them",
+        lambda gate: (
+            gate.labels is None
+            or _is_paired(gate)
+            or (gate.labels.default is None and gate.labels.assume_random is None)
+        ),
     ),
     _build_rule(
         "positive-is-supported",
         f"!has(self.positive) || self.metric in {_cel_list(_WITH_POSITIVE)}"
         " || (self.metric == 'Accuracy'"
         f" && !{cel_is_paired('self')} && (!has(self.by) || self.by.size() == 0))",
-        _POSITIVE,
-        _positive_is_supported,
+        "positive: only supported for Detection, Cost, ClassRecall, and Accuracy on split traffic"
+        " without `by`; remove it",
+        lambda gate: (
+            gate.positive is None
+            or gate.metric in _WITH_POSITIVE
+            or (gate.metric is Metric.ACCURACY and not _is_paired(gate) and not gate.by)
+        ),
     ),
-    _build_rule(
-        "costs-are-needed",
-        "self.metric != 'Cost' || has(self.costs)",
-        f"costs: missing; Cost requires it, for example {_COSTS}",
-        _costs_are_needed,
-    ),
-    _build_rule(
-        "costs-are-not-needed",
-        "self.metric == 'Cost' || !has(self.costs)",
-        "costs: only supported for Cost; remove it, or change the metric",
-        _costs_are_not_needed,
-    ),
+    _require_field("costs-are-needed", "costs", Metric.COST, _COSTS),
+    _reserve_field("costs-are-not-needed", "costs", Metric.COST),
     _build_rule(
         "costs-are-positive",
         "double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0",
         f"both costs must be greater than 0; use values such as {_COSTS}",
-        None,
         at=f"{_GATE}.costs",
     ),
-    _build_rule(
-        "kpi-is-needed",
-        "self.metric != 'BusinessKPI' || has(self.kpi)",
-        f"kpi: missing; BusinessKPI requires it, for example {_KPI}",
-        _kpi_is_needed,
-    ),
-    _build_rule(
-        "kpi-is-not-needed",
-        "self.metric == 'BusinessKPI' || !has(self.kpi)",
-        "kpi: only supported for BusinessKPI; remove it, or change the metric",
-        _kpi_is_not_needed,
-    ),
+    _require_field("kpi-is-needed", "kpi", Metric.BUSINESS_KPI, "{name: purchase, maturity: 24h}"),
+    _reserve_field("kpi-is-not-needed", "kpi", Metric.BUSINESS_KPI),
     _build_rule(
         "kpi-has-a-span",
         KPI_SPAN,
         "highest must be greater than lowest and than 0; set both, or neither",
-        _kpi_has_a_span,
+        lambda gate: gate.kpi is None or has_valid_span(gate.kpi),
+        "kpi: highest must be greater than lowest and than 0; set both, or neither",
         at=f"{_GATE}.kpi",
     ),
     _build_rule(
         "per-user-fits-the-kpi",
         "!has(self.perUser) || (has(self.kpi) && (self.perUser == 'Sum' || has(self.kpi.highest)))",
-        _PER_USER,
-        _per_user_fits,
+        "perUser: needs a kpi, with lowest and highest for a mean; add them, or remove it",
+        lambda gate: (
+            gate.per_user is None
+            or (
+                gate.kpi is not None
+                and (gate.per_user is PerUser.SUM or gate.kpi.highest is not None)
+            )
+        ),
     ),
     _build_rule(
         "error-is-not-needed",
@@ -576,7 +447,7 @@ FIELD = (
         " || (self.metric == 'MeanSquaredError' && !has(self.error.marginUnit))",
         "error: only supported for MeanAbsoluteError, and without marginUnit for MeanSquaredError;"
         " remove it, or change the metric",
-        _error_is_not_needed,
+        check=_error_is_not_needed,
     ),
     _build_rule(
         "highest-error-is-over-the-margin",
@@ -584,14 +455,14 @@ FIELD = (
         f" > ({_IS_IN_TARGET_UNIT} && has(self.margin) ? double(self.margin) : 0.0)",
         "error.highest: must be greater than 0, and than a margin in the same unit; raise it, or"
         " remove it",
-        _highest_error_is_over_the_margin,
+        check=_highest_error_is_over_the_margin,
     ),
     _build_rule(
         "target-unit-needs-pairs",
         f"!{_IN_TARGET} || {_COMPARISON} != 'Relative'",
         "error.marginUnit: the margin of a Relative gate is a ratio and has no unit; remove it, or"
         " set comparison: Paired",
-        _target_unit_needs_pairs,
+        lambda gate: not _has_target_unit(gate) or gate.comparison is not Comparison.RELATIVE,
     ),
     _build_rule(
         "segments-are-supported",
@@ -599,46 +470,50 @@ FIELD = (
         f" && {_COMPARISON} != 'Absolute')",
         f"by: segments are only supported for Paired and Relative {_name_all(LABEL_METRICS)};"
         " remove it",
-        _segments_are_supported,
+        lambda gate: (
+            gate.by is None
+            or (gate.metric in LABEL_METRICS and gate.comparison is not Comparison.ABSOLUTE)
+        ),
+        "by: segments are not supported for {gate.metric} with comparison {gate.comparison};"
+        " remove it",
     ),
-    _build_rule(
+    _require_field(
         "counters-are-needed",
-        "self.metric != 'Counters' || has(self.counters)",
-        f"counters: missing; Counters requires it, for example {_COUNTERS}",
-        _counters_are_needed,
+        "counters",
+        Metric.COUNTERS,
+        "{bad: failures_total, total: attempts_total}",
     ),
-    _build_rule(
-        "counters-are-not-needed",
-        "self.metric == 'Counters' || !has(self.counters)",
-        "counters: only supported for the metric Counters; remove it, or change the metric",
-        _counters_are_not_needed,
-    ),
+    _reserve_field("counters-are-not-needed", "counters", Metric.COUNTERS, "the metric "),
     _build_rule(
         "answer-is-not-needed",
         f"!has(self.answer) || (self.metric == 'PredictionShift' && {_COMPARISON} == 'Relative')",
         "answer: only supported for PredictionShift with comparison Relative; remove it, or change"
         " the metric and comparison",
-        _answer_is_not_needed,
+        lambda gate: (
+            gate.answer is None
+            or (gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE)
+        ),
+        "answer: not supported for {gate.metric} with comparison {gate.comparison}; remove it, or"
+        " set metric: PredictionShift and comparison: Relative",
     ),
     _build_rule(
         "constant-latency-needs-a-threshold",
         f"self.metric != 'LatencyExceedance' || {_COMPARISON} != 'Absolute' || has(self.threshold)",
         "threshold: missing; set the latency above which an Absolute gate counts a response as"
         " slow, for example 250ms",
-        _constant_latency_needs_a_threshold,
+        lambda gate: (
+            gate.metric is not Metric.LATENCY_EXCEEDANCE
+            or gate.comparison is not Comparison.ABSOLUTE
+            or gate.threshold is not None
+        ),
     ),
-    _build_rule(
-        "threshold-is-not-needed",
-        "self.metric == 'LatencyExceedance' || !has(self.threshold)",
-        "threshold: only supported for LatencyExceedance; remove it, or change the metric",
-        _threshold_is_not_needed,
-    ),
+    _reserve_field("threshold-is-not-needed", "threshold", Metric.LATENCY_EXCEEDANCE),
     _build_rule(
         "threshold-is-an-edge",
         f"!has(self.threshold) || duration(self.threshold) in [{_CEL_EDGES}]",
         "threshold: must be a latency histogram bucket boundary; use one of "
         + ", ".join(LATENCY_EDGES),
-        _threshold_is_an_edge,
+        check=_threshold_is_an_edge,
     ),
 )
 CHANCE = (
@@ -647,14 +522,12 @@ CHANCE = (
         "!has(self.alpha) || (double(self.alpha) > 0.0 && double(self.alpha) <= 0.05)",
         "alpha: the false rollback probability must be above 0 and at most 0.05; use a value such"
         " as '0.01'",
-        None,
     ),
     _build_rule(
         "alpha-safe-is-a-small-chance",
         "double(self.alphaSafe) > 0.0 && double(self.alphaSafe) <= 0.1",
         "alphaSafe: the probability of a false Safe verdict must be above 0 and at most 0.1; use a"
         " value such as '0.05'",
-        None,
     ),
 )
 COVERAGE = (
