@@ -129,7 +129,9 @@ class Controller:
         self.registry, self._monitors = RegistrySync(registry), MonitorStates()
         self._notifier = notifier or Notifier()
         self.registry.notify = self._monitors.notify = self._notifier.notify = self._queue.add
-        sources = open_ledger and AuditSources(open_ledger, home.objects, store, clients.clock)
+        sources = open_ledger and AuditSources(
+            open_ledger, home.objects, store, clients.clock, trusts_authors=True
+        )
         self.audit, self._is_recording = AuditWriter(sources, clock), False
         self.audit.notify = self._queue.add
         self.recording = RecordingSync(open_ledger, self._queue.add, LOCAL_REFRESH_SECONDS)

@@ -3,13 +3,21 @@
 import sqlite3
 import threading
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from itertools import count
 
 import pytest
+from sluice_core.controller.metadata import describe_author
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, ROLLOUT_ACTION, name_of
+from sluice_kube.resources import (
+    GOVERNANCE_POLICY,
+    MODEL_APPROVAL,
+    MODEL_DEPLOYMENT,
+    ROLLOUT_ACTION,
+    name_of,
+)
 from sluice_ledger.audit import AuditKind
 from sluice_operator.controller.audit import writer
 from sluice_operator.kube.folder import FolderApiServer
@@ -62,6 +70,16 @@ def test_a_rollout_is_recorded_with_its_owner_traffic_and_verdict(laptop):
     assert (verdict.data["outcome"], verdict.digest) == ("Promoted", digest_of("2"))
     assert ("errors", "Safe") in [(one["name"], one["verdict"]) for one in verdict.data["gates"]]
     assert list_gaps(laptop) == []
+
+
+@pytest.mark.parametrize(("is_local", "author"), [(True, "ann"), (False, None)])
+def test_only_local_mode_believes_an_annotation_about_the_author(laptop, is_local, author):
+    audit = laptop.controller.audit
+    audit._sources = replace(audit._sources, trusts_authors=is_local)
+    body = laptop.deploy("2").home.rollouts.find(NAME)
+    body["metadata"]["annotations"] = describe_author("ann", body["spec"]["model"]["uri"])
+    laptop.home.objects.replace(MODEL_DEPLOYMENT, body)
+    assert laptop.run(2).read_log(AuditKind.DEPLOYMENT)[-1].data.get("appliedBy") == author
 
 
 def test_passes_and_restarts_without_a_change_write_nothing(laptop):

@@ -39,14 +39,14 @@ _GATE_FIELDS: Final = ("name", "role", "metric", "verdict", "samples", "message"
 
 
 def build_deployment_event(
-    body: Object, spec: Spec, governed: Governed, now: datetime
+    body: Object, spec: Spec, governed: Governed, now: datetime, *, has_author: bool = False
 ) -> AuditEvent:
     """Return the spec in effect with its owner, purpose and class, and the changes that wait."""
     plain, uid = governed.enforce(spec).to_dict(), body["metadata"]["uid"]
     plain["model"]["uri"] = hide_passwords(spec.model.uri)
     plain["model"].get("request", {}).pop("example", None)  # personal data could never be erased
     data = {"uid": uid, "generation": generation(body), **plain.get("governance", {})}
-    if author := find_author(body, spec.model.uri):
+    if has_author and (author := find_author(body, spec.model.uri)):
         data["appliedBy"] = author
     held: Plain = {}
     if governed.status and (settings := governed.status.settings):

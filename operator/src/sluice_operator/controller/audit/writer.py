@@ -112,6 +112,8 @@ class AuditSources:
     cluster: KubernetesApi
     store: ObjectCache
     now: Callable[[], datetime]
+    trusts_authors: bool = False
+    """Whether an annotation can name who has applied a model. In a cluster, anyone could lie."""
 
 
 class AuditWriter:
@@ -202,7 +204,7 @@ class AuditWriter:
             if seen is None or seen.uid != state.uid:
                 seen = lane.seen[name] = _Seen(uid=state.uid)
             changes = [
-                *_list_states(seen, body, state, now),
+                *_list_states(seen, body, state, now, has_author=self._sources.trusts_authors),
                 *(events.build_action_event(*one) for one in actions),
                 *_list_changes(seen, body, state, now),
             ]
@@ -406,7 +408,7 @@ def _start_over(lane: _Lane) -> None:
 
 
 def _list_states(
-    seen: _Seen, body: Object, state: DeploymentState, now: datetime
+    seen: _Seen, body: Object, state: DeploymentState, now: datetime, *, has_author: bool
 ) -> Iterator[AuditEvent]:
     """Yield the spec and the clearance if they have changed."""
     name, wanted = name_of(body), state.wanted
@@ -418,7 +420,9 @@ def _list_states(
         yield (
             events.build_deletion_event(name, seen.uid, now)
             if is_deleted(body)
-            else events.build_deployment_event(body, wanted.spec, governed, now)
+            else events.build_deployment_event(
+                body, wanted.spec, governed, now, has_author=has_author
+            )
         )
     governance = state.known.get("governance") or {}
     if governance != seen.governance:
