@@ -7,36 +7,26 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
-from sluice_core.api.holds import ManualPause, Progress, Waiver, parse_candidate_holds
+from sluice_core.api.holds import parse_candidate_holds
 from sluice_core.api.log_defaults import LOG_WEIGHT
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
-from sluice_core.api.server import Server
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec
-from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase
 from sluice_core.tally import ModelObjective, Tally
-from sluice_core.types import ActionVerb, Revision
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
 
-from sluice_operator.controller.status import parse_optional_time, parse_time
+from sluice_operator.controller.status import parse_optional_time
 from sluice_operator.controller.stored_messages import restore_message
+from sluice_operator.controller.stored_records import parse_record
 from sluice_operator.registry.report import mark_reported
 from sluice_operator.rollout.legacy.frozen_texts import WAITING_CODES
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import (
-    Attempt,
     FollowUp,
     GateState,
-    Interruption,
-    Pause,
-    PauseReason,
-    PendingRollback,
-    Preview,
-    PreviewStage,
-    Recovery,
-    Scoring,
     Status,
     Waiting,
     map_gate_states,
@@ -221,27 +211,14 @@ def _is_restored(status: Status, body: Object) -> bool:
 
 def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
     traffic, step = plain.get("traffic") or {}, plain.get("step") or {}
-    pause, retreat = plain.get("pause"), plain.get("retreat")
-    progress, manual = plain.get("progress"), plain.get("manualPause")
+    pause, waiting = plain.get("pause"), (plain.get("governance") or {}).get("waiting")
     message = plain.get("decided") or plain.get("message", "")
-    return Status(
+    return parse_record(
+        Status,
+        plain,
         deployment=name,
         phase=_parse_phase(pause["phase"] if pause else plain["phase"]),
-        since=parse_optional_time(plain.get("since")),
-        attempt=plain.get("attempt", 0),
-        stable=_parse_revision(plain.get("stable")),
-        candidate=_parse_revision(plain.get("candidate")),
-        previous=_parse_revision(plain.get("previous")),
-        standby=_parse_revision(plain.get("standby")),
-        undo_target=_parse_revision(plain.get("undoTarget")),
-        earlier_undo_target=_parse_revision(plain.get("earlierUndoTarget")),
-        identities=tuple(plain.get("identities", ())),
         holds=parse_candidate_holds(plain.get("holds", ())),
-        waivers=tuple(map(Waiver.model_validate, plain.get("waivers", ()))),
-        progress=Progress.model_validate(progress) if progress else None,
-        manual_pause=None if manual is None else ManualPause.model_validate(manual),
-        kept_pauses=tuple(plain.get("keptPauses", ())),
-        kept_findings=tuple(plain.get("keptFindings", ())),
         step=step.get("index", 0),
         step_since=parse_optional_time(step.get("since")),
         weight=traffic.get("desiredWeight", 0) or traffic.get("withheldWeight", 0),
@@ -250,26 +227,7 @@ def _build_status(name: str, plain: Mapping[str, Any]) -> Status:
         mirror=traffic.get("mirrorPercent", 0),
         epoch=traffic.get("epoch", 0),
         peak_weight=traffic.get("peakWeight", 0),
-        going_back=plain.get("goingBack", False),
-        new_inputs=tuple(plain.get("newInputs", ())),
-        accepted=tuple(plain.get("accepted", ())),
-        follow_up=_parse_follow_up(plain["followUp"]) if plain.get("followUp") else None,
-        preview=_parse_preview(plain["preview"]) if plain.get("preview") else None,
-        pause=_parse_pause(pause) if pause else None,
-        interruption=_parse_interruption(plain.get("interruption")),
-        outages=plain.get("outages", 0),
-        waiting=_parse_waiting((plain.get("governance") or {}).get("waiting")),
-        retreat=_parse_retreat(retreat) if retreat else None,
-        blind_since=parse_optional_time(plain.get("blindSince")),
-        unready_since=parse_optional_time(plain.get("unreadySince")),
-        stable_away=plain.get("stableAway", False),
-        drift_since=parse_optional_time(plain.get("driftSince")),
-        steady_since=parse_optional_time(plain.get("steadySince")),
-        rejected=tuple(plain.get("rejected", ())),
-        retried=plain.get("retried", ""),
-        refits_withdrawn_at=parse_optional_time(plain.get("refitsWithdrawnAt")),
-        last_action=plain.get("lastAction", ""),
-        history=tuple(_parse_attempt(past) for past in plain.get("history", ())),
+        waiting=parse_record(Waiting, waiting) if waiting and waiting["revision"] else None,
         message=restore_message(
             message, {**plain, "code": plain.get("code") or WAITING_CODES.get(message)}
         ),
@@ -281,97 +239,3 @@ def _parse_phase(shown: str) -> Phase:
     if shown == NOT_RECOMMENDED:
         return Phase.ROLLED_BACK
     return Phase.HEALTHY if shown in {DEGRADED, RECOMMENDED} else Phase(shown)
-
-
-def _parse_revision(plain: Mapping[str, Any] | None) -> Revision | None:
-    if not plain:
-        return None
-    return Revision(
-        name=plain["name"],
-        uri=plain["uri"],
-        digest=plain.get("digest", ""),
-        requirements=tuple(plain.get("requirements", ())),
-        server=Server.model_validate(plain["server"]) if "server" in plain else None,
-    )
-
-
-def _parse_pause(plain: Mapping[str, Any]) -> Pause:
-    return Pause(
-        reason=PauseReason(plain["reason"]),
-        since=parse_time(plain["since"]),
-        message=restore_message(plain.get("message", ""), plain),
-    )
-
-
-def _parse_interruption(plain: Mapping[str, Any] | None) -> Interruption | None:
-    if not plain:
-        return None
-    return Interruption(
-        recovery=Recovery(plain["recovery"]),
-        since=parse_time(plain["since"]),
-        weight=plain["weight"],
-        mirror=plain["mirrorPercent"],
-        pause=PauseReason(plain["pause"]) if plain.get("pause") else None,
-    )
-
-
-def _parse_waiting(plain: Mapping[str, Any] | None) -> Waiting | None:
-    if not plain or (revision := _parse_revision(plain["revision"])) is None:
-        return None
-    return Waiting(revision=revision, since=parse_time(plain["since"]))
-
-
-def _parse_follow_up(plain: Mapping[str, Any]) -> FollowUp:
-    return FollowUp(
-        baseline=plain["baseline"],
-        attempt=plain.get("attempt", 0),
-        until=parse_time(plain["until"]),
-        split_end=parse_optional_time(plain.get("splitEnd")),
-        overturned=plain.get("overturned", ""),
-        harm_proven=plain.get("harmProven", False),
-        undo_attempt=plain.get("undoAttempt", 0),
-        obstacle=plain.get("obstacle", ""),
-        is_refit=plain.get("isRefit", False),
-        scoring=_parse_scoring(plain["scoring"]) if plain.get("scoring") else None,
-    )
-
-
-def _parse_scoring(plain: Mapping[str, Any]) -> Scoring:
-    return Scoring(
-        since=parse_time(plain["since"]),
-        until=parse_time(plain["until"]),
-        shadow_end=plain["shadowEnd"],
-        default_percent=plain["defaultPercent"],
-        mirror=plain["mirrorPercent"],
-        unready_since=parse_optional_time(plain.get("unreadySince")),
-        problem=plain.get("problem", ""),
-    )
-
-
-def _parse_preview(plain: Mapping[str, Any]) -> Preview:
-    return Preview(
-        stage=PreviewStage(plain["stage"]),
-        since=parse_time(plain["since"]),
-        testers=tuple(plain.get("testers", ())),
-        action=ActionVerb(plain["action"]) if plain.get("action") else None,
-    )
-
-
-def _parse_retreat(plain: Mapping[str, Any]) -> PendingRollback:
-    cause = restore_message(plain["cause"], plain)
-    return PendingRollback(outcome=Outcome(plain["outcome"]), cause=cause)
-
-
-def _parse_attempt(plain: Mapping[str, Any]) -> Attempt:
-    revision = _parse_revision(plain["revision"])
-    assert revision is not None
-    return Attempt(
-        number=plain["number"],
-        revision=revision,
-        outcome=Outcome(plain["outcome"]),
-        cause=restore_message(plain["cause"], plain),
-        peak_weight=plain["peakWeight"],
-        ended_at=parse_time(plain["endedAt"]),
-        losses=tuple((one["metric"], float(one["loss"])) for one in plain.get("losses", ())),
-        anchor=_parse_revision(plain.get("anchor")),
-    )

@@ -8,9 +8,9 @@ from datetime import datetime
 from functools import cached_property
 from typing import Any
 
+from pydantic.alias_generators import to_camel
 from sluice_base.times import format_micro_timestamp, format_timestamp
 from sluice_core.api.approval import NO_REJECTION
-from sluice_core.api.base import StatusModel
 from sluice_core.api.holds import MAX_HOLDS, Hold, build_change_hold
 from sluice_core.api.recording import INPUTS_RECORDED
 from sluice_core.api.status import MAX_BACKTEST_NOTES, MAX_SHOWN_SEGMENTS, RegistryStatus
@@ -34,7 +34,8 @@ from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.recording import count_recorded_labels
 from sluice_operator.controller.server_limits import describe_identity
 from sluice_operator.controller.state import ExternalStatus, StallReason
-from sluice_operator.controller.stored_messages import store_params
+from sluice_operator.controller.stored_messages import store_code
+from sluice_operator.controller.stored_records import dump_record
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
 from sluice_operator.rollout.backtest_findings import summarize_backtest
 from sluice_operator.rollout.batches import describe_missing_requests, find_gates_without_requests
@@ -60,7 +61,7 @@ from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.rejections import VERSION_REJECTED
 from sluice_operator.rollout.skew import FEATURES_VERIFIED
-from sluice_operator.rollout.status import ALL_TRAFFIC, Attempt, GateState, Scoring, Status
+from sluice_operator.rollout.status import ALL_TRAFFIC, GateState, Status
 from sluice_operator.rollout.users import USERS_COUNTED
 
 SIGNIFICANT_DIGITS = 6
@@ -159,46 +160,16 @@ class StatusView:
             "observedGeneration": generation,
             "phase": phase_shown(status, seen.serving),
             "message": message,
-            **_code(status.message),
+            **store_code(status.message),
             "decided": None if decided == message else decided,
-            "since": _optional(status.since),
-            "stable": _named_revision(status.stable, registry),
-            "candidate": _named_revision(status.candidate, registry),
-            "previous": _named_revision(status.previous, registry),
-            "standby": _named_revision(status.standby, registry),
-            "undoTarget": _named_revision(status.undo_target, registry),
-            "earlierUndoTarget": _named_revision(status.earlier_undo_target, registry),
-            "identities": list(status.identities) or None,
+            **_store_state(status, registry),
             "backend": self.external.backend,
             "attempt": status.attempt,
             "step": _step(spec, status),
             "traffic": _traffic(status, seen),
             "serving": _serving(status, seen.serving) or None,
-            "holds": [_compact(one) for one in self._list_holds(forecaster)] or None,
+            "holds": [dump_record(one) for one in self._list_holds(forecaster)] or None,
             "forecast": forecaster.estimate(),
-            "waivers": [_compact(one) for one in status.waivers] or None,
-            "progress": status.progress and _compact(status.progress),
-            "manualPause": status.manual_pause and _compact(status.manual_pause),
-            "keptPauses": list(status.kept_pauses) or None,
-            "keptFindings": list(status.kept_findings) or None,
-            "pause": _pause(status),
-            "interruption": _interruption(status),
-            "outages": status.outages or None,
-            "retreat": _retreat(status),
-            "goingBack": status.going_back or None,
-            "newInputs": list(status.new_inputs) or None,
-            "accepted": list(status.accepted) or None,
-            "followUp": _follow_up(status),
-            "preview": _preview(status),
-            "stableAway": status.stable_away or None,
-            "blindSince": _optional(status.blind_since),
-            "unreadySince": _optional(status.unready_since),
-            "driftSince": _optional(status.drift_since),
-            "steadySince": _optional(status.steady_since),
-            "rejected": list(status.rejected) or None,
-            "retried": status.retried or None,
-            "refitsWithdrawnAt": _optional(status.refits_withdrawn_at),
-            "lastAction": status.last_action or None,
             "verdict": _verdict(spec, status),
             "gates": forecaster.list_gates() or before.get("gates"),
             "backtest": self._show_backtest(body),
@@ -206,7 +177,6 @@ class StatusView:
             if get_code(status.message) == WAITING and spec.starts_backtests
             else None,
             "recordedLabels": count_recorded_labels(self.external.conditions) or None,
-            "history": [_attempt(past) for past in status.history] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
             "notifiedStall": forecaster.find_notified_stall(),
@@ -304,14 +274,6 @@ def _without_none(shown: Mapping[str, Any]) -> Plain:
     return {name: value for name, value in shown.items() if value is not None}
 
 
-def _compact(part: StatusModel) -> Plain:
-    return part.model_dump(mode="json", by_alias=True, exclude_defaults=True)
-
-
-def _code(text: str) -> Plain:
-    return {"code": code, **store_params(text)} if (code := get_code(text)) else {}
-
-
 def _optional(moment: datetime | None) -> str | None:
     return format_micro_timestamp(moment) if moment else None
 
@@ -363,21 +325,17 @@ def _find_described_outage(message: str) -> str:
     return ""
 
 
-def _revision(revision: Revision) -> Plain:
-    plain: Plain = {"name": revision.name, "uri": revision.uri}
-    if revision.digest:
-        plain["digest"] = revision.digest
-    if revision.requirements:
-        plain["requirements"] = list(revision.requirements)
-    if revision.server:
-        plain["server"] = revision.server.to_dict()
-    return plain
-
-
-def _named_revision(revision: Revision | None, registry: RegistryStatus | None) -> Plain | None:
-    if revision is None:
-        return None
-    return _revision(revision) | {"model": name_model(revision, registry)}
+def _store_state(status: Status, registry: RegistryStatus | None) -> Plain:
+    """Return the stored fields of the state, with the values that are derived for display."""
+    stored = dump_record(status)
+    for name, value in vars(status).items():
+        if isinstance(value, Revision):
+            stored[to_camel(name)]["model"] = name_model(value, registry)
+    if status.pause:
+        stored["pause"]["phase"] = status.phase.value
+    if status.scoring:
+        stored["followUp"]["scoring"]["labels"] = status.scoring.labels
+    return stored
 
 
 def _governance(status: Status, external: ExternalStatus) -> Plain | None:
@@ -385,11 +343,8 @@ def _governance(status: Status, external: ExternalStatus) -> Plain | None:
         return None
     shown = external.governance.to_dict()
     if status.waiting is not None:
-        revision = _named_revision(status.waiting.revision, external.registry)
-        shown["waiting"] = {
-            "revision": revision,
-            "since": format_micro_timestamp(status.waiting.since),
-        }
+        shown["waiting"] = waiting = dump_record(status.waiting)
+        waiting["revision"]["model"] = name_model(status.waiting.revision, external.registry)
     return shown
 
 
@@ -450,105 +405,9 @@ def _silence(name: str, serving: ServingStatus) -> str:
     return serving.failed.get(name) or serving.waiting.get(name) or ""
 
 
-def _pause(status: Status) -> Plain | None:
-    if status.pause is None:
-        return None
-    return {
-        "reason": status.pause.reason.value,
-        "since": format_micro_timestamp(status.pause.since),
-        "message": format_message(status.pause.message),
-        "phase": status.phase.value,
-        **_code(status.pause.message),
-    }
-
-
-def _interruption(status: Status) -> Plain | None:
-    if (held := status.interruption) is None:
-        return None
-    return _without_none(
-        {
-            "recovery": held.recovery.value,
-            "since": format_micro_timestamp(held.since),
-            "weight": held.weight,
-            "mirrorPercent": held.mirror,
-            "pause": held.pause and held.pause.value,
-        }
-    )
-
-
 def _refit(check: RefitCheck) -> Plain:
     message = format_message(f"The candidate {check.describe()}")
     return {"refit": check.result.value, "refitMessage": message}
-
-
-def _follow_up(status: Status) -> Plain | None:
-    if (one := status.follow_up) is None:
-        return None
-    finding = format_message(one.overturned) or None
-    return _without_none(
-        {
-            "baseline": one.baseline,
-            "attempt": one.attempt,
-            "until": format_micro_timestamp(one.until),
-            "splitEnd": _optional(one.split_end),
-            "overturned": finding,
-            "harmProven": one.harm_proven or None,
-            "undoAttempt": one.undo_attempt or None,
-            "obstacle": format_message(one.obstacle) or None,
-            "isRefit": one.is_refit or None,
-            "scoring": one.scoring and _scoring(one.scoring),
-        }
-    )
-
-
-def _scoring(scoring: Scoring) -> Plain:
-    return _without_none(
-        {
-            "since": format_micro_timestamp(scoring.since),
-            "until": format_micro_timestamp(scoring.until),
-            "shadowEnd": scoring.shadow_end,
-            "defaultPercent": scoring.default_percent,
-            "mirrorPercent": scoring.mirror,
-            "unreadySince": _optional(scoring.unready_since),
-            "problem": scoring.problem or None,
-            "labels": scoring.labels,
-        }
-    )
-
-
-def _preview(status: Status) -> Plain | None:
-    if (preview := status.preview) is None:
-        return None
-    return _without_none(
-        {
-            "stage": preview.stage.value,
-            "since": format_micro_timestamp(preview.since),
-            "testers": list(preview.testers) or None,
-            "action": preview.action and preview.action.value,
-        }
-    )
-
-
-def _retreat(status: Status) -> Plain | None:
-    if status.retreat is None:
-        return None
-    cause = format_message(status.retreat.cause)
-    return {"outcome": status.retreat.outcome.value, "cause": cause, **_code(status.retreat.cause)}
-
-
-def _attempt(past: Attempt) -> Plain:
-    losses = [{"metric": metric, "loss": loss} for metric, loss in past.losses]
-    return {
-        "number": past.number,
-        "revision": _revision(past.revision),
-        "outcome": past.outcome.value,
-        "cause": format_message(past.cause),
-        **_code(past.cause),
-        "peakWeight": past.peak_weight,
-        "endedAt": format_micro_timestamp(past.ended_at),
-        **({"losses": losses} if losses else {}),
-        **({"anchor": _revision(past.anchor)} if past.anchor else {}),
-    }
 
 
 def _is_judging(status: Status) -> bool:

@@ -6,7 +6,7 @@ from typing import Any
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.status import MessageParams
-from sluice_core.message import Message
+from sluice_core.message import Message, get_code
 from sluice_core.text import format_message
 
 _STORED = {name: field.alias or name for name, field in MessageParams.model_fields.items()}
@@ -29,6 +29,11 @@ def store_params(text: str) -> dict[str, Any]:
         if name in params
     }
     return {"params": stored} if stored else {}
+
+
+def store_code(text: str) -> dict[str, Any]:
+    """Return the fields `code` and `params` of a message, or nothing if it has no code."""
+    return {"code": code, **store_params(text)} if (code := get_code(text)) else {}
 
 
 def restore_message(text: str, stored: Mapping[str, Any]) -> str:

@@ -2,11 +2,11 @@
 
 import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import MISSING, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import cached_property
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from pydantic import Field
 from sluice_core.api.holds import MAX_HOLDS, Hold, ManualPause, Progress, Waiver
@@ -46,12 +46,39 @@ Losses = tuple[tuple[str, float], ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Stored:
+    """How the status of the ModelDeployment stores a field, if not in the usual way.
+
+    Usually, the key is the name in camelCase, and a field that has its default is omitted.
+    """
+
+    key: str = ""
+    default: object = field(default_factory=lambda: MISSING)
+    """The value if the key is missing. Without one, the key is required."""
+    always: bool = False
+    """Whether the default is written too."""
+    is_text: bool = False
+    """Whether the value is sanitized and truncated."""
+    has_code: bool = False
+    """Whether the value is a `Message`, whose `code` and `params` are stored beside it."""
+    is_apart: bool = False
+    """Whether the field is in the checkpoint, is stored by `StatusView`, or is not stored."""
+
+
+_Value = TypeVar("_Value")
+_Apart = Annotated[_Value, Stored(is_apart=True)]
+_Mirror = Annotated[int, Stored(key="mirrorPercent")]
+_Text = Annotated[str, Stored(default="", is_text=True)]
+_Cause = Annotated[str, Stored(is_text=True, has_code=True)]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Pause:
     """A pause, which lasts until its cause is resolved or a user ends it."""
 
     reason: PauseReason
     since: datetime
-    message: str = ""
+    message: Annotated[str, Stored(default="", always=True, is_text=True, has_code=True)] = ""
 
 
 class Recovery(StrEnum):
@@ -71,7 +98,7 @@ class Interruption:
     since: datetime
     """When `recovery` last changed."""
     weight: int
-    mirror: int
+    mirror: _Mirror
     pause: PauseReason | None = None
 
 
@@ -99,7 +126,7 @@ class Preview:
     stage: PreviewStage
     since: datetime
     """When the stage began."""
-    testers: tuple[str, ...]
+    testers: Annotated[tuple[str, ...], Stored(default=())]
     action: ActionVerb | None = None
     """The action with which a user has ended the preview."""
 
@@ -222,7 +249,7 @@ class Attempt:
     number: int
     revision: Revision
     outcome: Outcome
-    cause: str
+    cause: _Cause
     peak_weight: int
     ended_at: datetime
     losses: Annotated[Losses, Field(exclude_if=operator.not_)] = ()
@@ -252,10 +279,10 @@ class Scoring:
     until: datetime
     shadow_end: int
     default_percent: int
-    mirror: int = 0
+    mirror: _Mirror = 0
     unready_since: datetime | None = None
     problem: str = ""
-    gates: Mapping[str, FollowedGate] = field(default_factory=dict)
+    gates: _Apart[Mapping[str, FollowedGate]] = field(default_factory=dict)
 
     @property
     def labels(self) -> int:
@@ -279,25 +306,25 @@ class FollowUp:
 
     baseline: str
     """The revision that the stable one replaced."""
-    attempt: int
+    attempt: Annotated[int, Stored(default=0, always=True)]
     """The attempt that ended with the promotion."""
     until: datetime
     split_end: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
     """Set after a rollout without a shadow. See `rollout.late_split`."""
-    overturned: str = ""
+    overturned: _Text = ""
     """How these labels contradict the promotion."""
     harm_proven: bool = False
     """Whether the finding is final, even if its gate is edited."""
     undo_attempt: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """The attempt that was started to restore the baseline."""
-    obstacle: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    obstacle: Annotated[_Text, Field(exclude_if=operator.not_)] = ""
     """Why proven harm is not undone."""
-    gates: Mapping[str, FollowedGate] = field(default_factory=dict)
+    gates: _Apart[Mapping[str, FollowedGate]] = field(default_factory=dict)
     """Until another attempt starts, the evidence of a shadow is in `Status.gates` instead."""
     scoring: Annotated[Scoring | None, Field(exclude_if=operator.not_)] = None
     is_refit: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether the promotion rested on the proof of the model's recipe."""
-    earlier: Annotated[tuple[EarlierRefit, ...], Field(exclude_if=operator.not_)] = ()
+    earlier: Annotated[_Apart[tuple[EarlierRefit, ...]], Field(exclude_if=operator.not_)] = ()
     """See `rollout.earlier_refits`."""
 
     def with_gates_of(self, other: "FollowUp | None") -> "FollowUp":
@@ -318,7 +345,7 @@ class PendingRollback:
     """Why a candidate is being rolled back, and the outcome to record."""
 
     outcome: Outcome
-    cause: str
+    cause: _Cause
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -338,9 +365,9 @@ class Status:
     Without slots, so that `routing` is computed once.
     """
 
-    deployment: str
+    deployment: _Apart[str]
     """Name of the ModelDeployment."""
-    phase: Phase = Phase.PENDING
+    phase: _Apart[Phase] = Phase.PENDING
     since: datetime | None = None
     """When the phase began."""
     attempt: int = 0
@@ -357,7 +384,7 @@ class Status:
         default=(), repr=False
     )
     """See `rollout.identity`."""
-    holds: Annotated[tuple[Hold, ...], Field(exclude_if=operator.not_)] = ()
+    holds: _Apart[Annotated[tuple[Hold, ...], Field(exclude_if=operator.not_)]] = ()
     """What `list_holds` returned at the end of the last pass, and so what users have seen."""
     waivers: Annotated[tuple[Waiver, ...], Field(exclude_if=operator.not_)] = ()
     progress: Annotated[Progress | None, Field(exclude_if=operator.not_)] = None
@@ -367,19 +394,19 @@ class Status:
     """Revisions that were replaced or withdrawn during a manual pause, and so start paused."""
     kept_findings: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
-    step: int = 0
-    step_since: datetime | None = None
+    step: _Apart[int] = 0
+    step_since: _Apart[datetime | None] = None
     """When the step's traffic was verified, moved forward by any time without evidence."""
-    weight: int = 0
+    weight: _Apart[int] = 0
     """The percentage that the candidate has earned. See `live_weight`."""
-    is_withheld: Annotated[bool, Field(exclude_if=operator.not_)] = False
-    withholdings: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    is_withheld: _Apart[Annotated[bool, Field(exclude_if=operator.not_)]] = False
+    withholdings: _Apart[Annotated[int, Field(exclude_if=operator.not_)]] = 0
     """Whether a finding has moved the candidate's clients to stable, and how often in this attempt.
     See `rollout.withholding`."""
-    mirror: int = 0
-    epoch: int = 0
+    mirror: _Apart[int] = 0
+    epoch: _Apart[int] = 0
     """Version of the desired traffic. See `DesiredTraffic.epoch`."""
-    peak_weight: int = 0
+    peak_weight: _Apart[int] = 0
     """Highest weight that the candidate had in this attempt."""
     going_back: bool = False
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
@@ -387,26 +414,28 @@ class Status:
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     accepted: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
     """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
-    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = None
+    objective: _Apart[Annotated[ModelObjective | None, Field(exclude_if=operator.not_)]] = None
     """The attempt's objective, which also applies while the interfaces cannot be read."""
     follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
-    previous_follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
+    previous_follow_up: _Apart[Annotated[FollowUp | None, Field(exclude_if=operator.not_)]] = None
     """The follow-up of `previous`, which resumes if the bake restores that revision."""
     preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
     pause: Pause | None = None
     interruption: Annotated[Interruption | None, Field(exclude_if=operator.not_)] = None
     outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
     """The interruptions of this attempt."""
-    waiting: Annotated[Waiting | None, Field(exclude_if=operator.not_)] = None
+    waiting: _Apart[Annotated[Waiting | None, Field(exclude_if=operator.not_)]] = None
     retreat: PendingRollback | None = None
-    gates: Mapping[str, GateState] = field(default_factory=dict)
+    gates: _Apart[Mapping[str, GateState]] = field(default_factory=dict)
     blind_since: datetime | None = None
     """When a gate that the step waits for stopped receiving counts."""
     unready_since: datetime | None = None
     """When the candidate became unready while it had traffic."""
     stable_away: bool = False
     """Whether stable was unavailable in the last pass, which biases the next window."""
-    stable_silent_since: Annotated[datetime | None, Field(exclude_if=lambda at: at is None)] = None
+    stable_silent_since: _Apart[
+        Annotated[datetime | None, Field(exclude_if=lambda at: at is None)]
+    ] = None
     """When stable became unavailable."""
     drift_since: datetime | None = None
     """When the router became unreadable or stopped matching the desired traffic."""
@@ -421,7 +450,7 @@ class Status:
     last_action: str = ""
     history: tuple[Attempt, ...] = ()
     """Finished attempts, newest last."""
-    message: str = ""
+    message: _Apart[str] = ""
 
     @cached_property
     def routing(self) -> DesiredTraffic:
