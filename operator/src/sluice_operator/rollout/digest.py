@@ -6,12 +6,15 @@ a new field, add a version. A field may join an existing list only if earlier st
 
 import hashlib
 import json
+import operator
 from dataclasses import replace
-from typing import Any
+from functools import partial
+from typing import Annotated, Any, Required, cast, get_type_hints
 
-from pydantic import TypeAdapter
+from pydantic import Field, TypeAdapter
 from sluice_core.message import Message, message_to_dict
 from sluice_judge.evidence import Evidence
+from typing_extensions import TypedDict
 
 from sluice_operator.rollout.status import Status, list_texts, map_gate_states
 
@@ -31,7 +34,48 @@ _NO_LOG_WEALTH: dict[str, Any] = {
     for name in ("harm", "safe", "below", "bets", "layers", "safe_layers")
 }
 
-STATUS_ADAPTER: TypeAdapter[Status] = TypeAdapter(Status)
+_RECORDED = (
+    "deployment phase since attempt stable candidate previous standby? undo_target?"
+    " earlier_undo_target? identities? holds? waivers? progress? manual_pause? kept_pauses?"
+    " kept_findings? step step_since weight is_withheld? withholdings? mirror epoch peak_weight"
+    " going_back new_inputs? accepted? objective? follow_up? previous_follow_up? preview? pause"
+    " interruption? outages? waiting? retreat gates blind_since unready_since stable_away"
+    " stable_silent_since? drift_since steady_since rejected retried? refits_withdrawn_at?"
+    " last_action history message"
+)
+"""The fields in the order that digests hash. NEVER REORDER THESE. A field with `?` is omitted while
+it has its default, and so is any field that is not listed."""
+
+
+def _build_adapter() -> TypeAdapter[Any]:
+    """Return the adapter for a status in a record. It applies none of the CRD's limits."""
+    always, defaults = _RECORDED.split(), Status(deployment="")
+    types: dict[str, Any] = {
+        name: kind
+        if name in always
+        else Annotated[kind, Field(exclude_if=partial(operator.eq, getattr(defaults, name)))]
+        for name, kind in get_type_hints(Status).items()
+    }
+    types["deployment"] = Required[str]
+    return TypeAdapter(cast("Any", TypedDict)("Status", types, total=False))
+
+
+_ADAPTER = _build_adapter()
+_NAMES = dict.fromkeys([*_RECORDED.replace("?", "").split(), *get_type_hints(Status)])
+
+
+def dump_status(status: Status, include: Any = None) -> bytes:
+    """Serialize a status, or the fields in `include`, as JSON for a journal or a digest."""
+    return _ADAPTER.dump_json({name: getattr(status, name) for name in _NAMES}, include=include)
+
+
+def load_status(plain: Any) -> Status:
+    """Restore a status from the JSON values of `dump_status`.
+
+    Raises:
+        ValueError: The values are not those of a status.
+    """
+    return Status(**_ADAPTER.validate_python(plain))
 
 
 def _fields(names: str, **nested: Any) -> dict[str, Any]:
@@ -175,7 +219,7 @@ def _list_codes(status: Status) -> dict[str, Any]:
 
 
 def _hash(status: Status, codes: dict[str, Any]) -> str:
-    values = STATUS_ADAPTER.dump_json(status, include=_FIELDS_V2)
+    values = dump_status(status, include=_FIELDS_V2)
     return hashlib.sha256(values + json.dumps(codes, sort_keys=True).encode()).hexdigest()
 
 
@@ -191,4 +235,4 @@ def compute_digest_v2(status: Status) -> str:
 
 def compute_digest_v1(status: Status) -> str:
     """Return the digest of version 1, which covers texts instead of codes."""
-    return hashlib.sha256(STATUS_ADAPTER.dump_json(status, include=_FIELDS_V1)).hexdigest()
+    return hashlib.sha256(dump_status(status, include=_FIELDS_V1)).hexdigest()

@@ -16,7 +16,7 @@ from sluice_core.types import Event
 from sluice_judge.evidence import Evidence
 
 from sluice_operator.rollout.decide import Decision
-from sluice_operator.rollout.digest import STATUS_ADAPTER, make_portable
+from sluice_operator.rollout.digest import dump_status, load_status, make_portable
 from sluice_operator.rollout.status import GateState, Status, list_texts, map_gate_states, map_texts
 
 Plain = Mapping[str, Any]
@@ -59,7 +59,7 @@ def result_to_dict(
     values = {"deployment": "", **{name: getattr(after, name) for name in names}}
     changed = map_gate_states(make_portable(Status(**values)), _drop_sums)
     # A field that the status omits has its default, which is stored as null.
-    written = json.loads(STATUS_ADAPTER.dump_json(changed, include=set(names)))
+    written = json.loads(dump_status(changed, include=set(names)))
     plain = {
         "rule": decision.rule,
         "changes": dict.fromkeys(names) | written,
@@ -78,7 +78,7 @@ def result_from_dict(plain: Plain) -> RecordedResult:
     changes, codes = dict(plain.get("changes", {})), plain.get("codes", {})
     given = {name: value for name, value in changes.items() if value is not None}
     changed = map_texts(
-        STATUS_ADAPTER.validate_python({"deployment": "", **given}),
+        load_status({"deployment": "", **given}),
         lambda path, text: Message(codes[path], text) if path in codes else text,
     )
     name, sentence = plain.get("rule", ("", ""))

@@ -18,10 +18,11 @@ from sluice_operator.rollout.decide import Decision, decide
 from sluice_operator.rollout.digest import (
     DIGEST_VERSION,
     FIRST_PORTABLE_VERSION,
-    STATUS_ADAPTER,
     compute_digest,
     compute_digest_v1,
     compute_digest_v2,
+    dump_status,
+    load_status,
     make_portable,
 )
 from sluice_operator.rollout.legacy.frozen_texts import WORDINGS, Wording
@@ -98,14 +99,15 @@ def status_from_json(text: str) -> Status:
     Raises:
         ValueError: The text is not a status.
     """
-    return _add_codes(STATUS_ADAPTER.validate_json(text), json.loads(text))
+    plain = json.loads(text)
+    return _add_codes(load_status(plain), plain)
 
 
 def _status_to_dict(status: Status) -> Any:
     """Serialize a status. Texts stay strings for earlier versions, with codes in another field."""
     texts = list_texts(status)
     codes = {path: message_to_dict(text) for path, text in texts if isinstance(text, Message)}
-    return json.loads(STATUS_ADAPTER.dump_json(status)) | ({"codes": codes} if codes else {})
+    return json.loads(dump_status(status)) | ({"codes": codes} if codes else {})
 
 
 def _add_codes(status: Status, plain: Any) -> Status:
@@ -167,7 +169,7 @@ def entry_from_dict(plain: Any) -> Entry:
     is_read = "result" in plain and PROOF_RULES <= plain["seen"]["rules"] != CURRENT_RULES
     if not is_read and version not in {1, *_DIGESTS_OF_CODES}:
         raise ValueError(f"version: unknown digest version {version!r}")
-    before = STATUS_ADAPTER.validate_python(plain["before"]) if "before" in plain else None
+    before = load_status(plain["before"]) if "before" in plain else None
     return Entry(
         before=before and _add_codes(before, plain["before"]),
         spec=Spec.model_validate(plain["spec"]) if "spec" in plain else None,

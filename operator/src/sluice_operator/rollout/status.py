@@ -9,7 +9,8 @@ from functools import cached_property
 from typing import Annotated, TypeVar
 
 from pydantic import Field
-from sluice_core.api.holds import MAX_HOLDS, Hold, ManualPause, Progress, Waiver
+from sluice_core.api.holds import MAX_HOLDS, Hold, Waiver
+from sluice_core.api.status import RolloutState
 from sluice_core.backtest import Backtest, RefitCheck, RefitResult
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
 from sluice_core.phase import PauseReason as PauseReason  # noqa: PLC0414 - exported with Pause
@@ -357,10 +358,14 @@ class Waiting:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Status:
+class Status(RolloutState):
     """Everything about one deployment that survives from pass to pass.
 
     Its texts are `Message`s with a code, unless an earlier version stored them.
+
+    `RolloutState` has the fields that are stored as they are. See `rollout.identity` for
+    `identities`, and `rollout.progress` for how `progress` determines `step` after an edit.
+    `stable_away` biases the next window, and the next promotion clears `refits_withdrawn_at`.
 
     Without slots, so that `routing` is computed once.
     """
@@ -368,39 +373,24 @@ class Status:
     deployment: _Apart[str]
     """Name of the ModelDeployment."""
     phase: _Apart[Phase] = Phase.PENDING
-    since: datetime | None = None
-    """When the phase began."""
-    attempt: int = 0
     stable: Revision | None = None
     candidate: Revision | None = None
     previous: Revision | None = None
     """The stable revision before the last promotion, kept loaded until the bake ends."""
-    standby: Annotated[Revision | None, Field(exclude_if=lambda one: one is None)] = None
+    standby: Revision | None = None
     """A former stable, loaded for `spec.fallback` or for scoring. See `rollout.standby`."""
-    undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
-    earlier_undo_target: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
+    undo_target: Revision | None = None
+    earlier_undo_target: Revision | None = None
     """See `rollout.undo_target` for both."""
-    identities: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = field(
-        default=(), repr=False
-    )
-    """See `rollout.identity`."""
-    holds: _Apart[Annotated[tuple[Hold, ...], Field(exclude_if=operator.not_)]] = ()
+    holds: _Apart[tuple[Hold, ...]] = ()
     """What `list_holds` returned at the end of the last pass, and so what users have seen."""
-    waivers: Annotated[tuple[Waiver, ...], Field(exclude_if=operator.not_)] = ()
-    progress: Annotated[Progress | None, Field(exclude_if=operator.not_)] = None
-    """Present while steps run. It determines `step` after an edit; see `rollout.progress`."""
-    manual_pause: Annotated[ManualPause | None, Field(exclude_if=operator.not_)] = None
-    kept_pauses: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
-    """Revisions that were replaced or withdrawn during a manual pause, and so start paused."""
-    kept_findings: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
-    """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
     step: _Apart[int] = 0
     step_since: _Apart[datetime | None] = None
     """When the step's traffic was verified, moved forward by any time without evidence."""
     weight: _Apart[int] = 0
     """The percentage that the candidate has earned. See `live_weight`."""
-    is_withheld: _Apart[Annotated[bool, Field(exclude_if=operator.not_)]] = False
-    withholdings: _Apart[Annotated[int, Field(exclude_if=operator.not_)]] = 0
+    is_withheld: _Apart[bool] = False
+    withholdings: _Apart[int] = 0
     """Whether a finding has moved the candidate's clients to stable, and how often in this attempt.
     See `rollout.withholding`."""
     mirror: _Apart[int] = 0
@@ -408,46 +398,19 @@ class Status:
     """Version of the desired traffic. See `DesiredTraffic.epoch`."""
     peak_weight: _Apart[int] = 0
     """Highest weight that the candidate had in this attempt."""
-    going_back: bool = False
-    """Whether the attempt restores an earlier stable revision (Undo), without steps."""
-    new_inputs: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
-    """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
-    accepted: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
-    """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
-    objective: _Apart[Annotated[ModelObjective | None, Field(exclude_if=operator.not_)]] = None
+    objective: _Apart[ModelObjective | None] = None
     """The attempt's objective, which also applies while the interfaces cannot be read."""
-    follow_up: Annotated[FollowUp | None, Field(exclude_if=operator.not_)] = None
-    previous_follow_up: _Apart[Annotated[FollowUp | None, Field(exclude_if=operator.not_)]] = None
+    follow_up: FollowUp | None = None
+    previous_follow_up: _Apart[FollowUp | None] = None
     """The follow-up of `previous`, which resumes if the bake restores that revision."""
-    preview: Annotated[Preview | None, Field(exclude_if=operator.not_)] = None
+    preview: Preview | None = None
     pause: Pause | None = None
-    interruption: Annotated[Interruption | None, Field(exclude_if=operator.not_)] = None
-    outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
-    """The interruptions of this attempt."""
-    waiting: _Apart[Annotated[Waiting | None, Field(exclude_if=operator.not_)]] = None
+    interruption: Interruption | None = None
+    waiting: _Apart[Waiting | None] = None
     retreat: PendingRollback | None = None
     gates: _Apart[Mapping[str, GateState]] = field(default_factory=dict)
-    blind_since: datetime | None = None
-    """When a gate that the step waits for stopped receiving counts."""
-    unready_since: datetime | None = None
-    """When the candidate became unready while it had traffic."""
-    stable_away: bool = False
-    """Whether stable was unavailable in the last pass, which biases the next window."""
-    stable_silent_since: _Apart[
-        Annotated[datetime | None, Field(exclude_if=lambda at: at is None)]
-    ] = None
+    stable_silent_since: _Apart[datetime | None] = None
     """When stable became unavailable."""
-    drift_since: datetime | None = None
-    """When the router became unreadable or stopped matching the desired traffic."""
-    steady_since: datetime | None = None
-    """When the router began to report the current desired traffic. None while it does not."""
-    rejected: tuple[str, ...] = ()
-    """Revisions that were rolled back. Only Retry rolls them out again."""
-    retried: Annotated[str, Field(exclude_if=operator.not_)] = ""
-    """The revision of the last Retry, for which earlier rollbacks no longer count."""
-    refits_withdrawn_at: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
-    """When a refit was proven harmful or undone. The next promotion clears it."""
-    last_action: str = ""
     history: tuple[Attempt, ...] = ()
     """Finished attempts, newest last."""
     message: _Apart[str] = ""

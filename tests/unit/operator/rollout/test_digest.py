@@ -16,7 +16,6 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from pydantic import TypeAdapter
 from sluice.services.history.verify_record import find_mismatch
 from sluice_core.message import Message, get_code
 from sluice_core.phase import Phase
@@ -217,8 +216,12 @@ def test_a_new_status_field_changes_no_digest(monkeypatch):
         added: int = 0
 
     before = compute_digest(Status(deployment="a")), compute_digest_v1(Status(deployment="a"))
-    monkeypatch.setattr(digest, "STATUS_ADAPTER", TypeAdapter(LaterStatus))
+    monkeypatch.setattr(digest, "Status", LaterStatus)
+    monkeypatch.setattr(digest, "_ADAPTER", digest._build_adapter())
+    monkeypatch.setitem(digest._NAMES, "added", None)
     later = LaterStatus(deployment="a", added=7)
+    assert status_from_json(status_to_json(later)) == later
+    assert "added" not in status_to_json(LaterStatus(deployment="a"))
     assert (compute_digest(later), compute_digest_v1(later)) == before
 
 

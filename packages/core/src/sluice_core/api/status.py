@@ -4,8 +4,10 @@ It holds every field of the core's status except gate evidence, which is in the 
 RolloutRun. Times have microsecond precision so that a restart does not change any decision.
 """
 
+from dataclasses import dataclass
+from datetime import datetime
 from enum import StrEnum
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 from pydantic import AwareDatetime, BeforeValidator, Field
 
@@ -23,7 +25,7 @@ def _clip(length: int) -> BeforeValidator:
     )
 
 
-Instant = AwareDatetime
+Instant = Annotated[datetime, AwareDatetime()]
 Text = Annotated[str, _clip(_TEXT), Field(max_length=_TEXT)]
 Line = Annotated[str, _clip(_LINE), Field(max_length=_LINE)]
 Word = Annotated[str, _clip(_WORD), Field(max_length=_WORD)]
@@ -793,7 +795,77 @@ class GovernanceStatus(StatusModel):
     """Approvals that an upgrade has bound to another policy digest."""
 
 
-class ModelDeploymentStatus(StatusModel):
+@dataclass(frozen=True, kw_only=True)
+class RolloutState:
+    """The fields that the rollout rules keep from pass to pass, and that are stored as they are.
+
+    The rules' `Status` and `ModelDeploymentStatus` both inherit them, so one declaration defines
+    the state, its stored form and its schema. Limits apply to the schema, not to the state.
+    """
+
+    since: Instant | None = None
+    """When the phase began."""
+    attempt: Count = 0
+    """Number of the current attempt. Its RolloutRun records every decision."""
+    identities: Annotated[tuple[Text, ...], Field(max_length=64)] = ()
+    """The first `model.identity` or package of each revision, as `REVISION=VERSION#DIGEST`."""
+    waivers: Annotated[tuple[Waiver, ...], Field(max_length=MAX_HOLDS)] = ()
+    """The holds that were approved, accepted or skipped in the latest attempt."""
+    progress: Progress | None = None
+    """The finished steps of the rollout in progress, and the verdicts on which they rested."""
+    manual_pause: ManualPause | None = None
+    """A user's pause. `pause` shows it unless the rollout was already paused for another reason."""
+    kept_pauses: Annotated[tuple[Word, ...], Field(max_length=MAX_HOLDS)] = ()
+    """Revisions whose next rollout starts paused."""
+    kept_findings: Annotated[tuple[Word, ...], Field(max_length=MAX_HOLDS)] = ()
+    """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
+    going_back: bool = False
+    """Whether the attempt restores an earlier stable revision (Undo), without steps."""
+    accepted: Annotated[tuple[Word, ...], Field(max_length=256)] = ()
+    """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
+    new_inputs: Annotated[tuple[Line, ...], Field(max_length=64)] = ()
+    """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
+    outages: Count = 0
+    """The number of such outages in this attempt."""
+    stable_away: bool = False
+    """Whether stable was unavailable in the last reconcile pass."""
+    blind_since: Instant | None = None
+    """When a gate that the step waits for stopped receiving data."""
+    unready_since: Instant | None = None
+    """When the candidate became unready while it had traffic."""
+    drift_since: Instant | None = None
+    """When the router became unreadable or stopped matching the desired traffic."""
+    steady_since: Instant | None = None
+    """When the router began to report the desired traffic. Resets with each weight. Shares are
+    counted from 30 seconds later.
+    """
+    rejected: Annotated[tuple[Word, ...], Field(max_length=1000)] = ()
+    """Revisions that were rolled back. Only Retry rolls them out again."""
+    retried: Word = ""
+    """The revision of the last Retry, for which earlier rollbacks no longer count."""
+    refits_withdrawn_at: Instant | None = None
+    """When a refit was proven harmful or undone, which withdrew the proof of its recipe."""
+    last_action: Line = ""
+    """The last executed RolloutAction."""
+
+
+_FIELD_ORDER = (
+    "observedGeneration phase message decided code params since stable candidate previous standby"
+    " undoTarget earlierUndoTarget identities attempt step traffic serving verdict holds forecast"
+    " waivers progress manualPause keptPauses keptFindings pause retreat goingBack accepted"
+    " followUp newInputs interruption outages backend preview stableAway blindSince unreadySince"
+    " driftSince steadySince rejected retried refitsWithdrawnAt lastAction gates backtest"
+    " backtestGates recordedLabels history registry notifications lastMonitorEvent notifiedStall"
+    " stream governance conditions"
+)
+"""The order of the fields in the CRD and the reference. Any others follow."""
+
+
+def _sort_fields(schema: dict[str, Any]) -> None:
+    schema["properties"] = dict.fromkeys(_FIELD_ORDER.split()) | schema["properties"]
+
+
+class ModelDeploymentStatus(StatusModel, RolloutState, json_schema_extra=_sort_fields):
     """The observed state of the deployment. Only the operator writes it."""
 
     observed_generation: Count = 0
@@ -811,8 +883,6 @@ class ModelDeploymentStatus(StatusModel):
     instead of `message`, whose wording can change between releases."""
     params: MessageParams | None = None
     """Parts of the last decision's message."""
-    since: Instant | None = None
-    """When the phase began."""
     stable: RevisionStatus | None = None
     """The stable revision."""
     candidate: RevisionStatus | None = None
@@ -825,10 +895,6 @@ class ModelDeploymentStatus(StatusModel):
     """The revision to which Undo returns after the bake."""
     earlier_undo_target: RevisionStatus | None = None
     """The undo target that applies again if the bake ends with a rollback."""
-    identities: tuple[Text, ...] = Field(default=(), max_length=64)
-    """The first `model.identity` or package of each revision, as `REVISION=VERSION#DIGEST`."""
-    attempt: Count = 0
-    """Number of the current attempt. Its RolloutRun records every decision."""
     step: StepStatus = StepStatus()
     """The current step."""
     traffic: TrafficStatus = TrafficStatus()
@@ -843,56 +909,18 @@ class ModelDeploymentStatus(StatusModel):
     """Every reason why the candidate or a change waits, the most pressing first."""
     forecast: Forecast | None = None
     """Absent while the rollout waits for anything but time and data that arrives."""
-    waivers: tuple[Waiver, ...] = Field(default=(), max_length=MAX_HOLDS)
-    """The holds that were approved, accepted or skipped in the latest attempt."""
-    progress: Progress | None = None
-    """The finished steps of the rollout in progress, and the verdicts on which they rested."""
-    manual_pause: ManualPause | None = None
-    """A user's pause. `pause` shows it unless the rollout was already paused for another reason."""
-    kept_pauses: tuple[Word, ...] = Field(default=(), max_length=MAX_HOLDS)
-    """Revisions whose next rollout starts paused."""
-    kept_findings: tuple[Word, ...] = Field(default=(), max_length=MAX_HOLDS)
-    """Unaccepted findings of gates that were edited or removed since, each as `GATE/CONCERN`."""
     pause: PauseStatus | None = None
     """Why the rollout is paused, if it is."""
     retreat: RollbackStatus | None = None
     """Why the candidate is being rolled back, if it is."""
-    going_back: bool = False
-    """Whether the attempt restores an earlier stable revision (Undo), without steps."""
-    accepted: tuple[Word, ...] = Field(default=(), max_length=256)
-    """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
     follow_up: FollowUpStatus | None = None
     """Present while late labels can overturn the last promotion."""
-    new_inputs: tuple[Line, ...] = Field(default=(), max_length=64)
-    """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     interruption: InterruptionStatus | None = None
     """An outage of both revisions that the rollout is waiting out."""
-    outages: Count = 0
-    """The number of such outages in this attempt."""
     backend: Word | None = None
     """The backend that serves the deployment. Set only where the Kubernetes backend is in use."""
     preview: PreviewStatus | None = None
     """The preview step, while it runs."""
-    stable_away: bool = False
-    """Whether stable was unavailable in the last reconcile pass."""
-    blind_since: Instant | None = None
-    """When a gate that the step waits for stopped receiving data."""
-    unready_since: Instant | None = None
-    """When the candidate became unready while it had traffic."""
-    drift_since: Instant | None = None
-    """When the router became unreadable or stopped matching the desired traffic."""
-    steady_since: Instant | None = None
-    """When the router began to report the desired traffic. Resets with each weight. Shares are
-    counted from 30 seconds later.
-    """
-    rejected: tuple[Word, ...] = Field(default=(), max_length=1000)
-    """Revisions that were rolled back. Only Retry rolls them out again."""
-    retried: Word = ""
-    """The revision of the last Retry, for which earlier rollbacks no longer count."""
-    refits_withdrawn_at: Instant | None = None
-    """When a refit was proven harmful or undone, which withdrew the proof of its recipe."""
-    last_action: Line = ""
-    """The last executed RolloutAction."""
     gates: tuple[GateStatus, ...] = Field(
         default=(), max_length=64, json_schema_extra={"x-kubernetes-list-map-keys": ["name"]}
     )
