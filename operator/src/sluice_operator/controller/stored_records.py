@@ -10,7 +10,7 @@ from datetime import datetime
 from enum import Enum
 from functools import cache, partial
 from types import NoneType
-from typing import Any, NamedTuple, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, NamedTuple, TypeVar, cast, get_args, get_origin, get_type_hints
 
 from pydantic.alias_generators import to_camel
 from sluice_base.times import format_micro_timestamp
@@ -52,7 +52,7 @@ def parse_record(kind: type[_Record], plain: Mapping[str, Any], /, **others: Any
         ValueError: The stored form is damaged. `KeyError`, `TypeError` and `AttributeError` are
             possible too.
     """
-    for name, stored, converter in _list_fields(kind):
+    for name, stored, converter in _list_fields(cast("type", kind)):
         is_read = stored.default is MISSING or stored.key in plain
         value = converter.parse(plain[stored.key]) if is_read else stored.default
         others[name] = restore_message(value, plain) if stored.has_code else value

@@ -6,7 +6,7 @@ from dataclasses import MISSING, dataclass, field, replace
 from datetime import datetime, timedelta
 from enum import StrEnum
 from functools import cached_property
-from typing import Annotated, TypeVar
+from typing import Annotated, Any, TypeVar
 
 from pydantic import Field
 from sluice_core.api.holds import MAX_HOLDS, Hold, Waiver
@@ -54,7 +54,7 @@ class Stored:
     """
 
     key: str = ""
-    default: object = field(default_factory=lambda: MISSING)
+    default: Any = field(default_factory=lambda: MISSING)
     """The value if the key is missing. Without one, the key is required."""
     always: bool = False
     """Whether the default is written too."""
