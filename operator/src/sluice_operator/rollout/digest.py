@@ -69,13 +69,14 @@ def dump_status(status: Status, include: Any = None) -> bytes:
     return _ADAPTER.dump_json({name: getattr(status, name) for name in _NAMES}, include=include)
 
 
-def load_status(plain: Any) -> Status:
-    """Restore a status from the JSON values of `dump_status`.
+def load_status(recorded: Any, *, is_json: bool = False) -> Status:
+    """Restore a status from the output of `dump_status`, as JSON text or as parsed values.
 
     Raises:
         ValueError: The values are not those of a status.
     """
-    return Status(**_ADAPTER.validate_python(plain))
+    validate = _ADAPTER.validate_json if is_json else _ADAPTER.validate_python
+    return Status(**validate(recorded))
 
 
 def _fields(names: str, **nested: Any) -> dict[str, Any]:

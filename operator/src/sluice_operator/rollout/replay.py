@@ -99,8 +99,7 @@ def status_from_json(text: str) -> Status:
     Raises:
         ValueError: The text is not a status.
     """
-    plain = json.loads(text)
-    return _add_codes(load_status(plain), plain)
+    return _add_codes(load_status(text, is_json=True), json.loads(text))
 
 
 def _status_to_dict(status: Status) -> Any:
