@@ -47,7 +47,7 @@ def match_class_weights(learner: Any, truth: NDArray[Any]) -> None:
     if isinstance(weights := learner.get_params().get("class_weight"), dict):
         typed = {_parse_class(key, truth): weight for key, weight in weights.items()}
         if type(learner).__module__.startswith("sklearn."):  # it looks up the class "1" as 1
-            typed = {int(k) if str(k).isdecimal() else k: one for k, one in typed.items()}
+            typed = {int(str(k)) if str(k).isdecimal() else k: one for k, one in typed.items()}
         learner.set_params(class_weight=typed)
 
 

@@ -1,8 +1,8 @@
 """`sluice rehearse --keep FILE` finds the trials of earlier runs by their representation."""
 
 from datetime import timedelta
-from hashlib import sha256
 
+from sluice.services.rehearse.parallel import TrialPlan
 from sluice_core.api.v1alpha1 import Spec
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import Trial, Users
@@ -24,4 +24,4 @@ def test_a_trial_saved_by_the_first_release_is_found():
     spec = Spec.model_validate({"model": model, "strategy": strategy, "gates": GATES})
     candidate, poll = Behaviour(error_rate=0.05), timedelta(seconds=5)
     trial = Trial(spec=spec, users=Users(), candidate=candidate, poll=poll)
-    assert sha256(repr((trial, 3)).encode()).hexdigest().startswith(DIGEST)
+    assert TrialPlan(trials=(trial,), runs=1, seed=3, jobs=1).fingerprint(0) == DIGEST

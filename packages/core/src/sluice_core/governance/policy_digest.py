@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.governance.fields import FIELDS, GOVERNED_FIELDS, Influence
-from sluice_core.governance.settings import select_settings, sort_gates
+from sluice_core.governance.settings import normalize_settings, select_settings
 
 
 def compute_policy_digest(spec: Spec) -> str:
@@ -16,7 +16,7 @@ def compute_policy_digest(spec: Spec) -> str:
     The spec must have its templates merged. Defaults are applied here.
     """
     plain = apply_defaults(spec).to_dict()
-    bound = sort_gates(select_settings(plain))
+    bound = normalize_settings(select_settings(plain))
     bound |= {
         "requirements": sorted(spec.model.requirements),
         "purpose": bound.pop("governance.purpose", ""),

@@ -19,8 +19,6 @@ def select_settings(spec: _Json, paths: Iterable[str] = GOVERNED_FIELDS) -> Sett
     for path in paths:
         section, _, name = path.rpartition(".")
         value = (spec.get(section) or {} if section else spec).get(name)
-        if path == "backend" and value and value.get("isolation") == "Auto":
-            value = {**value, "isolation": "Shared"}  # approvals of that earlier default stay valid
         if value not in (None, _DEFAULTS.get(path)):
             found[path] = value
     return found
@@ -42,13 +40,19 @@ def replace_settings(spec: _Json, settings: Settings, paths: Iterable[str]) -> d
 
 def list_changes(old: Settings, new: Settings) -> tuple[str, ...]:
     """Return the paths whose values differ."""
-    old, new = sort_gates(old), sort_gates(new)
+    old, new = normalize_settings(old), normalize_settings(new)
     return tuple(path for path in sorted({*old, *new}) if old.get(path) != new.get(path))
 
 
-def sort_gates(settings: Settings) -> dict[str, Any]:
-    """Return the settings with the gates sorted by name, because their order has no effect."""
-    return {**settings, "gates": sorted(settings.get("gates", ()), key=lambda gate: gate["name"])}
+def normalize_settings(settings: Settings) -> dict[str, Any]:
+    """Return the settings without the differences that need no approval.
+
+    These are the order of the gates, and `isolation: Auto` instead of the earlier default.
+    """
+    found = {**settings, "gates": sorted(settings.get("gates", ()), key=lambda gate: gate["name"])}
+    if found.get("backend", {}).get("isolation") == "Auto":
+        found["backend"] = {**found["backend"], "isolation": "Shared"}
+    return found
 
 
 def get_settings_status(body: _Json) -> _Json:

@@ -49,8 +49,8 @@ def prepare_training(
         found = read_form(TrainingForm(**{key: text.strip() for key, text in form.items()}))
         _write_summary(summary.path, f"Project {found.project.name}", found.findings, found.text)
         done = _run_tasks(found.project, {"base": found.base}, folder, {}, last="split")
-    for file in (Path(project_file.path), folder / _PROJECT):
-        file.write_text(found.text, encoding="utf-8")
+    for path in (Path(project_file.path), folder / _PROJECT):
+        path.write_text(found.text, encoding="utf-8")
     (folder / _BASE).write_text(found.base, encoding="utf-8")
     with Path(summary.path).open("a", encoding="utf-8") as file:
         file.write(f"\n{Path(done['validate']['report'].path).read_text(encoding='utf-8')}")

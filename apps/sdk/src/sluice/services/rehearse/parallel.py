@@ -7,12 +7,13 @@ import hashlib
 import json
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 from pydantic import TypeAdapter
+from sluice_core.api.v1alpha1 import Isolation
 from sluice_operator.simulation.trial import RolloutResult, Trial, run_trial
 
 from sluice.services.rehearse.workers import map_unordered
@@ -39,7 +40,11 @@ class TrialPlan:
 
     def fingerprint(self, number: int) -> str:
         """Return a hash that is equal for trials that produce the same results."""
-        text = repr((self.trials[number], self.seed))
+        trial = self.trials[number]
+        # Servers are not simulated, and saved files have this isolation.
+        backend = trial.spec.backend.model_copy(update={"isolation": Isolation.SHARED})
+        trial = replace(trial, spec=trial.spec.model_copy(update={"backend": backend}))
+        text = repr((trial, self.seed))
         return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
