@@ -41,9 +41,10 @@ HARMLESS = {
         "the same bake, and two new fields"
     ),
     ".spec.backend.isolation: default is Auto": "a safer default, with an upgrade step",
-    ".spec.backend: default is {'type': 'SeldonV2', 'isolation': 'Auto', 'ingress': 'Istio'}": (
-        "the same change"
-    ),
+    **{
+        f".spec.backend: default is {{'type': 'SeldonV2', 'isolation': 'Auto', {rest}}}": "the same"
+        for rest in ("'ingress': 'Istio'", "'server': None, 'ingress': 'Istio'")
+    },
     r".spec.gates[].margin: pattern is ^[0-9]{1,9}(\.[0-9]{1,6})?$": "it took 5 digits before",
     r".settings.ledger: pattern is ^([^{}\s]|\{\{.*\}\}|\{namespace\})*$": "one more alternative",
     r".split.gap: pattern is ^(\d+(\.\d+)?(ms|[smhdw]))+$": "also fractions and milliseconds",
