@@ -100,9 +100,9 @@ def test_a_server_whose_status_still_counts_a_model_is_released(stable):
     assert metadata["finalizers"] == ["example.com/audit"]
 
 
-def start_candidate(backend=None, candidate=TWO, name=DEPLOYMENT, **servers):
+def start_candidate(backend=None, candidate=TWO, name=DEPLOYMENT, replicas=None, **servers):
     world = SeldonWorld(backend=backend or Backend())
-    world.place = replace(world.place, replicas=None, deployment=name)
+    world.place = replace(world.place, replicas=replicas, deployment=name)
     for one, spec in servers.items():
         world.cluster.create(SELDON_SERVER, server(one, {"serverConfig": "mlserver", **spec}))
     world.watch()
@@ -112,8 +112,9 @@ def start_candidate(backend=None, candidate=TWO, name=DEPLOYMENT, **servers):
 
 
 @pytest.mark.parametrize(("shared", "pods"), [(1, 1), (5, 2)])
-def test_by_default_a_candidate_gets_a_server_that_no_other_model_requires(shared, pods):
-    world = start_candidate(sluice={"replicas": shared})
+@pytest.mark.parametrize("replicas", [None, 1])
+def test_by_default_a_candidate_gets_a_server_that_no_other_model_requires(shared, pods, replicas):
+    world = start_candidate(replicas=replicas, sluice={"replicas": shared})
     own, model = (world.body(kind, TWO.name)["spec"] for kind in (SELDON_SERVER, SELDON_MODEL))
     assert (own["capabilities"], own["replicas"]) == ([TWO.name], pods)
     assert (model["server"], model["requirements"]) == (TWO.name, [TWO.name])

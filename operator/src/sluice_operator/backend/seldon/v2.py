@@ -344,8 +344,7 @@ def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject 
         if not (is_new and (original := _find_original(context, model.name))):
             return _server(context, model), model
         replicas = int(model.spec.get("replicas") or 1)
-        # A second Pod lets the Model outlast a node drain, as it would on the shared Server.
-        pods = max(_pods_for(replicas, context.seen.servers), min(count_pods(original), 2))
+        pods = _count_copied_pods(context, original, replicas)
         own = _build_server(context, model.name, {"capabilities": [model.name], "replicas": pods})
         return own, _bind(model, [model.name], replicas)
     stable = context.routing.stable
@@ -357,6 +356,11 @@ def _place(context: RenderContext, model: DesiredObject) -> tuple[DesiredObject 
     if model.name not in context.present or model.spec["server"] == model.name:
         model = _bind(model, [model.name], replicas)
     return _build_server(context, model.name, spec), model
+
+
+def _count_copied_pods(context: RenderContext, original: Object, replicas: int) -> int:
+    """Give a copy a second Pod if its original has one, so that it too outlasts a node drain."""
+    return max(_pods_for(replicas, context.seen.servers), min(count_pods(original), 2))
 
 
 def _waits_for_pods(context: RenderContext, desired: DesiredObject) -> bool:
@@ -381,7 +385,10 @@ def _follow_server(
         bounds = render_autoscaler(target.deployment, name, scaling, size)
         autoscaler = DesiredObject(kind=AUTOSCALER, name=name, spec=bounds, epoch=model.epoch)
     elif target.replicas:
-        spec["replicas"] = max(target.replicas + size.spare, size.count_needed_pods(most))
+        pods = target.replicas + size.spare
+        if original := _find_original(context, name):
+            pods = _count_copied_pods(context, original, target.replicas)
+        spec["replicas"] = max(pods, size.count_needed_pods(most))
     if present is None:  # no route to lose, and no traffic until all replicas are ready
         model = _bind(model, capabilities, replace(size, ready=size.pods).fit_replicas(most))
     elif model.spec["server"] == name or _can_move(context, present, size):
