@@ -81,7 +81,7 @@ def deploy(stack: Stack, file: str = "flights.yaml") -> None:
         image=f"sluice-components:{version()}",
         namespace=NAMESPACE,
         service_account="default",
-        steps={"train": StepSettings(cpu="500m", memory="256Mi")},
+        steps={"train": StepSettings(cpu="100m", memory="256Mi")},  # the node has two cores
     )
     cron_job = build_cron_job(MODEL, MODEL, settings)
     job = cron_job["spec"]["jobTemplate"]

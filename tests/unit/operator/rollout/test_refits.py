@@ -113,7 +113,7 @@ def test_enough_live_pairs_replace_the_wait_of_the_quality_gate():
 def test_any_other_run_waits_for_its_own_proof(result):
     rollout = Refits()
     rollout.begin(draw_pairs(), result)
-    assert "quality" in rollout.run(48).holds[0].subjects
+    assert any("quality" in one.subjects for one in rollout.run(48).holds[:1])
 
 
 @pytest.mark.parametrize(
