@@ -37,7 +37,7 @@ def has_drifted(reference: Reference, rows: pd.DataFrame) -> bool:
 def main() -> None:
     """Train on all topics but one, and on one topic alone, and print the shares of alarms."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("folder", type=Path)
+    parser.add_argument("folder", type=Path, nargs="?", default="/usr/share/games/fortunes")
     files = sorted(one for one in parser.parse_args().folder.iterdir() if not one.suffix)
     read = (pd.DataFrame({"text": one.read_text("utf-8").split("\n%\n")}) for one in files)
     topics = [one for one in read if len(one) >= ROWS]
