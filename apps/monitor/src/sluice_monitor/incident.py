@@ -87,16 +87,16 @@ def advance(incident: Incident, previous: Incident | None, seen: Observation) ->
     return _take_actions(status, incident, seen)
 
 
-def settle(incident: Incident, seen: Observation) -> IncidentStatus:
-    """Return the status of an earlier incident, closing it if necessary."""
+def settle(
+    incident: Incident,
+    seen: Observation,
+    resolution: str = "Superseded",
+    message: str = "The incident's status was lost, for example in a restore from backup",
+) -> IncidentStatus:
+    """Return the status of an earlier incident, closing it in this way if it is still open."""
     status = incident.status
     if not status.closed_at:
-        status = _close(
-            status,
-            "Superseded",
-            "The incident's status was lost, for example in a restore from backup",
-            seen.now,
-        )
+        status = _close(status, resolution, message, seen.now)
     return _take_actions(status, incident, seen)
 
 

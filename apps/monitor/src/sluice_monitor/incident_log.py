@@ -8,13 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final
 
-from sluice_core.api.incident import (
-    MAX_ENTRIES,
-    Incident,
-    IncidentState,
-    IncidentStatus,
-    TimelineEntry,
-)
+from sluice_core.api.incident import Incident, IncidentState, IncidentStatus
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, MODEL_DEPLOYMENT, Object, namespace_of
 
@@ -109,16 +103,9 @@ class IncidentLog:
 def close_orphan(api: KubernetesApi, body: Object, now: datetime) -> None:
     """Close the incident of a deleted deployment, which local mode keeps, and take its actions."""
     incident = Incident.model_validate(body)
-    status = incident.status
-    if not status.closed_at:
-        entry = TimelineEntry(at=now, reason="Unwatched", message="The deployment was deleted")
-        closed = {"state": IncidentState.CLOSED, "closed_at": now, "resolution": entry.reason}
-        status = status.model_copy(
-            update=closed | {"timeline": (*status.timeline, entry)[-MAX_ENTRIES:]}
-        )
     absent = Deployment.from_object({"metadata": body["metadata"], "spec": {}})
     seen = Observation(deployment=absent, found=Assessment(findings=()), now=now)
-    status = settle(incident.model_copy(update={"status": status}), seen)
+    status = settle(incident, seen, "Unwatched", "The deployment was deleted")
     # A listing omits a corrupt deployment, for which this raises an error.
     key = namespace_of(body), incident.spec.deployment
     if status != incident.status and api.get(MODEL_DEPLOYMENT, *key) is None:
