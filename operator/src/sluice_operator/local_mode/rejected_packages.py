@@ -56,6 +56,5 @@ class RejectedPackages:
 
 
 def _name_file(status: Status, revision: Revision) -> str:
-    return (revision.digest or parse_pins(status.identities).get(revision.name, "")).partition(":")[
-        2
-    ]
+    digest = revision.digest or parse_pins(status.identities).get(revision.name, "")
+    return digest.partition(":")[2]

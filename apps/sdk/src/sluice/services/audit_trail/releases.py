@@ -111,11 +111,12 @@ def read_releases(target: Target, name: str) -> Releases:
     attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
     objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))
     mine = (one for one in objects if (one.get("spec") or {}).get("target") == name)
+    names = _name_attempts(attempts)
     return Releases(
         view=view,
         stable=_to_version(status["stable"]) if status.get("stable") else None,
         attempts=attempts,
-        activities=_sort(_describe_object(one, _name_attempts(attempts)) for one in mine),
+        activities=_sort(_describe_object(one, names) for one in mine),
     )
 
 
