@@ -11,7 +11,7 @@ from sluice_judge.error_gain import harm_gain, to_counts
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.update import problem_of, reset_safety, update
-from sluice_judge.verdict import estimate_effect, explain
+from sluice_judge.verdict import estimate_effect, explain, find_warning
 from support.rollout.gate_windows import errors
 from support.rollout.texts import assert_coded
 
@@ -53,6 +53,18 @@ def test_a_candidate_with_equal_errors_is_safe(name, bounds):
     test = replace(TESTS[name], **bounds)
     evidence = judged(test, MISSED[::-1] if name in {"split", "limit"} else MISSED, times=20)
     assert evidence.verdict is Verdict.SAFE
+
+
+@pytest.mark.parametrize("name", ["split", "limit"])
+@pytest.mark.parametrize(("largest", "is_safe"), [(70.0, True), (9000.0, False)])
+def test_clipping_hides_no_loss_beyond_the_margin(name, largest, is_safe):
+    test, evidence = replace(TESTS[name], **BOUNDS["bounded"]), Evidence()
+    plain = errors(MISSED.tolist(), [*MISSED[1:].tolist(), largest])
+    clipped = errors(MISSED.tolist(), [*MISSED[1:].tolist(), 60.0])
+    for _ in range(30):
+        evidence = update(test, evidence, replace(clipped, unclipped=plain.worth))
+    assert (evidence.verdict is Verdict.SAFE) == is_safe
+    assert ("mean error is 29 without error.highest" in find_warning(test, evidence)) != is_safe
 
 
 def test_a_paired_test_needs_fewer_predictions():

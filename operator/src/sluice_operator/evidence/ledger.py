@@ -199,9 +199,21 @@ def sum_matured_errors(ledger: Ledger, name: str, question: GateQuery) -> Window
         gate=question.gate,
         cursor=cursor,
         worth=_to_means(question, (old.labelled, new.labelled), (old.sums, new.sums)),
+        unclipped=_sum_unclipped(ledger, name, question) if question.highest_error else None,
         coverage=(replace(_to_cohort(old), wrong=0), replace(_to_cohort(new), wrong=0)),
         segments=split_cohorts(stable, candidate, question),
     )
+
+
+def _sum_unclipped(ledger: Ledger, name: str, question: GateQuery) -> tuple[KpiSums, KpiSums]:
+    *cohorts, _ = _count_matured(ledger, name, replace(question, highest_error=None, by=()))
+    stable, candidate = (
+        KpiSums(
+            count=one.labelled - one.sums.infinite, total=one.sums.total, squares=one.sums.squares
+        )
+        for one in (cohort.total for cohort in cohorts)
+    )
+    return stable, candidate
 
 
 def count_when_labelled(ledger: Ledger, name: str, question: GateQuery) -> Window:

@@ -11,6 +11,7 @@ from sluice_core.api.default_gates import MAX_DURATION_FOR_RARE_CLASS, MAX_DURAT
 from sluice_core.api.defaults import QUALITY_STEP, WEIGHTS, has_default_steps
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import (
+    EXPERIMENT_STEP,
     AnalysisStep,
     ApprovalStep,
     Comparison,
@@ -18,6 +19,7 @@ from sluice_core.api.v1alpha1 import (
     MirrorStep,
     Spec,
     Step,
+    StrategyType,
 )
 from sluice_core.tally import ModelObjective
 from sluice_judge.policy import (
@@ -49,7 +51,8 @@ def require_quality(spec: Spec, task: str = "", objective: ModelObjective | None
         objective: What the model is for.
     """
     is_waived = spec.strategy.wait_for_quality is False or spec.strategy.ungated
-    if is_waived or not has_default_steps(spec) or _waits_for_quality(spec, objective):
+    has_own_steps = not (has_default_steps(spec) or spec.strategy.experiment)
+    if is_waived or has_own_steps or _waits_for_quality(spec, objective):
         return spec
     may_mirror = not spec.model.is_relayed or bool(spec.model.allow_mirroring)
     known = objective or ModelObjective(goal=AMOUNT if task == REGRESSION else CLASSIFY)
@@ -58,8 +61,10 @@ def require_quality(spec: Spec, task: str = "", objective: ModelObjective | None
     gates = awaited = tuple(rename_gate(gate, taken) for gate in wanted)
     if spec.model.is_judged_on_feedback or len(spec.gates) + len(gates) > MAX_GATES:
         gates, awaited = (), find_quality_gates(spec)
-    steps = _add_wait(list(spec.strategy.steps), awaited, known, may_mirror=may_mirror)
-    strategy = spec.strategy.model_copy(update={"steps": steps})
+    steps = _add_wait(list(spec.strategy.plan), awaited, known, may_mirror=may_mirror)
+    # Only a canary can have steps beside those of an experiment.
+    kind = StrategyType.CANARY if spec.strategy.experiment else spec.strategy.type
+    strategy = spec.strategy.model_copy(update={"type": kind, "steps": steps, "experiment": None})
     return spec.model_copy(update={"strategy": strategy, "gates": (*spec.gates, *gates)})
 
 
@@ -100,6 +105,8 @@ def _add_wait(
     wait = AnalysisStep(gates=tuple(gate.name for gate in gates), max_duration=limit)
     if may_mirror and not steps[0].mirror:
         return Step(mirror=MirrorStep(percent=100)), Step(name=QUALITY_STEP, analysis=wait), *steps
+    if not may_mirror and steps[-1].name == EXPERIMENT_STEP:
+        return *steps, Step(name=QUALITY_STEP, analysis=wait)
     place = 1 if may_mirror else steps.index(Step(set_weight=WEIGHTS[1])) + 1
     if own := steps[place].analysis:
         names = tuple(dict.fromkeys((*own.gates, *wait.gates)))

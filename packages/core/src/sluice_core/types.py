@@ -518,6 +518,8 @@ class Window:
     """
     worth: tuple[KpiSums, KpiSums] | None = None
     """BusinessKPI values or MeanAbsoluteError errors: stable first, then the candidate."""
+    unclipped: Annotated[tuple[KpiSums, KpiSums] | None, Field(exclude_if=operator.not_)] = None
+    """The finite errors of the same rows, if `worth` has clipped errors of split traffic."""
     products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """Paired MeanAbsoluteError: sum of the products of the two errors of each pair."""
     coverage: tuple[Cohort, Cohort] | None = None

@@ -1,5 +1,7 @@
 """Report the assumptions of a gate that its own counts contradict, or cannot check."""
 
+from math import nan
+
 import numpy as np
 from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.message import Message
@@ -55,6 +57,19 @@ def describe_scope(test: GateHypotheses, evidence: Evidence) -> str:
 def is_safety_withheld(test: GateHypotheses, e_harm: float) -> bool:
     """Return whether recent windows point to harm too strongly for a Safe verdict."""
     return test.detects_late_harm and e_harm > SUSPICIOUS_E
+
+
+def describe_hidden_loss(test: GateHypotheses, evidence: Evidence) -> str:
+    """Return the loss beyond the margin that only the unclipped errors show, or ""."""
+    if not evidence.unclipped or evidence.verdict is Verdict.HARM:
+        return ""
+    stable, candidate = (one.total / one.count if one.count else nan for one in evidence.unclipped)
+    limit = test.margin if test.comparison == ABSOLUTE else test.margin * stable
+    text = (
+        f"the Safe verdict is withheld, because the mean error is {candidate:.4g} without"
+        f" error.highest, and the limit is {limit:.4g}"
+    )
+    return Message("ClippedLoss", text, mean=candidate, limit=limit) if candidate > limit else ""
 
 
 def describe_change(test: GateHypotheses, evidence: Evidence) -> str:

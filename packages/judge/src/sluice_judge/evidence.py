@@ -145,6 +145,8 @@ class Evidence:
     """BusinessKPI values or MeanAbsoluteError errors, summed over the attempt: stable first, then
     the candidate.
     """
+    unclipped: Annotated[tuple[KpiSums, KpiSums] | None, Field(exclude_if=operator.not_)] = None
+    """The sum of the windows' field of this name."""
     products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """Paired MeanAbsoluteError: sum of the products of both errors."""
     paired: Annotated[PairEvidence | None, Field(exclude_if=operator.not_)] = None

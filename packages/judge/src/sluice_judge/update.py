@@ -10,7 +10,7 @@ from sluice_core.message import Message
 from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.types import Verdict, Window
 
-from sluice_judge.assumptions import is_safety_withheld
+from sluice_judge.assumptions import describe_hidden_loss, is_safety_withheld
 from sluice_judge.e_values import GREATEST_E, POINTS
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
@@ -22,6 +22,7 @@ from sluice_judge.registry import choose_test
 from sluice_judge.segment_evidence import reset_segment_safety
 from sluice_judge.segments import get_overall_test, judge_segments
 from sluice_judge.sources import add_sources, is_source_suspected
+from sluice_judge.worth import add_kpi_sums
 
 Judged = tuple[GateHypotheses, Evidence, Window]
 """One gate and its next window."""
@@ -65,7 +66,12 @@ def update(
         return later
     if now is not None and rules >= SIXTH_RULES:
         later = count_days(get_overall_test(test, evidence), evidence, later, window, now)
-    return note_unpaired(test, judge_segments(test, evidence, later, window), window)
+    later = judge_segments(test, evidence, later, window)
+    if window.unclipped:
+        later = replace(later, unclipped=add_kpi_sums(evidence.unclipped, window.unclipped))
+        if later.verdict is Verdict.SAFE and describe_hidden_loss(test, later):
+            later = replace(later, verdict=Verdict.INCONCLUSIVE)
+    return note_unpaired(test, later, window)
 
 
 def update_all(gates: Sequence[Judged]) -> list[Evidence]:

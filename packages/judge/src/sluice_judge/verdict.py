@@ -5,7 +5,12 @@ from sluice_core.message import Message
 from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Verdict
 
-from sluice_judge.assumptions import describe_bursts, describe_change, describe_scope
+from sluice_judge.assumptions import (
+    describe_bursts,
+    describe_change,
+    describe_hidden_loss,
+    describe_scope,
+)
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.feedback import describe_range_problem
 from sluice_judge.formatting import format_progress, format_proof
@@ -102,6 +107,7 @@ def find_warning(test: GateHypotheses, evidence: Evidence) -> str:
         or describe_range_problem(evidence)
         or describe_unused_counts(test, evidence)
         or describe_bursts(test, evidence)
+        or describe_hidden_loss(test, evidence)
         or describe_change(test, evidence)
     )
 

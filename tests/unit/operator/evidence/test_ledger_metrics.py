@@ -149,6 +149,8 @@ def test_regression_errors_are_summed_in_pairs_and_by_mature_cohort(world, ledge
     assert pairs.products == 10.0
     assert aged.worth == (stable, KpiSums(count=1, total=999_999.0, squares=999_999.0**2))
     assert aged.coverage == (Cohort(matured=1, labelled=1, wrong=0),) * 2
+    clipped = ask(source, "MeanAbsoluteError", split.cursor, highest_error=5.0)
+    assert (clipped.worth, clipped.unclipped) == (pairs.worth, aged.worth)
 
 
 def test_a_prediction_with_an_infinite_error_is_reported_and_not_skipped(ledger, source):

@@ -93,3 +93,30 @@ def test_an_own_objective_replaces_the_wait_unless_it_ignores_the_weights():
     own = [{"name": "q", "metric": "Accuracy", "role": "Objective", "labels": {"maturity": "1h"}}]
     assert list_awaited(CLASSIFY, gates=own) == []
     assert "WeightedAccuracy" in list_awaited(replace(CLASSIFY, weight="amount"), gates=own)[0]
+
+
+def describe_experiment(primary, model=None, **strategy):
+    experiment = {"weight": 50, "primaryGate": "main", "duration": "7d"}
+    fields = {"model": model} if model else {}
+    gates = [{"name": "main", "role": "Objective", **primary}]
+    own = spec(
+        strategy={"type": "ABTest", "experiment": experiment, **strategy}, gates=gates, **fields
+    )
+    whole = add_builtin_gates(apply_defaults(own), "", frozenset(Metric), objective=CLASSIFY)
+    assert Spec.model_validate(whole.to_dict()) == whole
+    return [step.title for step in whole.strategy.plan]
+
+
+def test_an_experiment_on_latency_also_waits_for_quality():
+    fast = {
+        "metric": "LatencyExceedance",
+        "comparison": "Absolute",
+        "threshold": "1s",
+        "margin": "0.02",
+    }
+    plain = ["weight 50", "experiment"]
+    assert describe_experiment(fast) == ["mirror 100", "quality-verdict", *plain]
+    assert describe_experiment(fast, SERVER) == [*plain, "quality-verdict"]
+    assert describe_experiment(fast, waitForQuality=False) == plain
+    accuracy = {"metric": "Accuracy", "margin": "1.2", "labels": {"maturity": "5m"}}
+    assert describe_experiment(accuracy) == plain

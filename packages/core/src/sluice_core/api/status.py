@@ -339,9 +339,10 @@ class GateStatus(StatusModel):
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
     `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`, `OneOutcome`,
     `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvertedLabels`,
-    `ProvisionalLabels` or `ImmatureLabels`. Labels that do not pair give `DifferentRequestIds`,
-    `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`.
-    `NoCommonPeriod` means that the counts of the two revisions could not be compared so far."""
+    `ProvisionalLabels`, `ImmatureLabels` or `ClippedLoss`. Labels that do not pair give
+    `DifferentRequestIds`, `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or
+    `EarlierLabels`. `NoCommonPeriod` means that the counts of the two revisions could not be
+    compared so far."""
     concern: Word = ""
     """A finding that stops the rollout until it is resolved or accepted: `Harm` with `onHarm:
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`, `CumulativeLoss`, `NoAnchor`,

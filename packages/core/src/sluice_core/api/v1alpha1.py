@@ -43,6 +43,7 @@ from sluice_core.api.stream import Stream
 
 __all__ = [
     "API_VERSION",
+    "EXPERIMENT_STEP",
     "KIND",
     "AnalysisStep",
     "AnswerPart",
@@ -338,6 +339,9 @@ class Step(ApiModel):
         return self.kinds[0]
 
 
+EXPERIMENT_STEP = "experiment"
+
+
 class Experiment(ApiModel):
     """An A/B test of two revisions, with fixed weights, a time limit and one deciding gate."""
 
@@ -359,7 +363,7 @@ class Experiment(ApiModel):
             max_duration=self.duration,
             on_inconclusive=OnInconclusive.ROLLBACK,
         )
-        return (Step(set_weight=self.weight), Step(name="experiment", analysis=analysis))
+        return (Step(set_weight=self.weight), Step(name=EXPERIMENT_STEP, analysis=analysis))
 
 
 class Strategy(ApiModel):
@@ -380,8 +384,8 @@ class Strategy(ApiModel):
     wait_for_quality: bool | None = Field(
         default=None, repr=False, exclude_if=lambda one: one is None
     )
-    """`false` lets the default steps promote a candidate without a verdict on its prediction
-    quality, for models that get no labels in time. It has no effect on your own steps.
+    """`false` lets default steps or an experiment promote a candidate without a verdict on its
+    prediction quality, for models that get no labels in time. It has no effect on your own steps.
     """
     max_weight_before_objectives: Annotated[int, Field(ge=1, le=100)] = 50
     """Maximum weight of a candidate until every Objective is proven safe."""

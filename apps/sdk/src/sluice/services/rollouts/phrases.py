@@ -92,6 +92,7 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     "OtherGates": ("within its margin, but other gates still need labels", ""),
     "NoRequests": ("no online requests yet, and batches do not count", ""),
     "HarmSuspected": ("needs more data, because recent results suggest harm", ""),
+    "ClippedLoss": ("not within its margin without error.highest", "look at the largest errors"),
     "NoCommonPeriod": ("no evidence yet, because the revisions' counts cover no common period", ""),
     "DominantUser": (
         "one user sends 20% or more of the requests",
