@@ -2,6 +2,7 @@
 
 ComponentError
 ├─ ProjectError        the project file must be edited
+├─ OwnCodeError        a function of the team must be fixed
 ├─ SecretError         a file with a password or key must be readable
 ├─ ModelServerError    the serving runtime must be installed and able to load the package
 ├─ ExportError         the package must have a compiled model, and the directory must be free
@@ -45,6 +46,10 @@ class ProjectError(ComponentError):
         super().__init__(*args, code=code, hint=hint)
         self.problems = tuple(problems)
         """The code and key of each problem, in file order. Empty if the file was not validated."""
+
+
+class OwnCodeError(ComponentError):
+    """A team's step, check or training function failed, or returned something unusable."""
 
 
 class SecretError(ComponentError):

@@ -1,1 +1,1 @@
-"""Copies the modules that a team wrote for an imported model into its package."""
+"""A team's own code: finds its modules, calls its functions, and packages it with a model."""

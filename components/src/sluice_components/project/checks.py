@@ -29,6 +29,7 @@ from sluice_components.project.metrics import (
     ServingMetric,
     parse_metric,
 )
+from sluice_components.project.own_code import OwnCode
 
 
 class Acceptance(Section):
@@ -256,3 +257,5 @@ class Checks(Section):
     """Limit the gaps between the groups of `protected` columns."""
     leakage: LeakageCheck | None = None
     """Reject a model whose features leak the target."""
+    own: tuple[OwnCode, ...] = Field(default=(), exclude_if=is_unset)
+    """Your own functions, which get the hold-out with its predictions and can reject the model."""

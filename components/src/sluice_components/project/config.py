@@ -29,6 +29,7 @@ from sluice_components.project.field_types import (
     Section,
     is_unset,
 )
+from sluice_components.project.own_code import OwnStep
 from sluice_components.project.quality import MAX_QUARANTINED, Quality, TableRules
 from sluice_components.project.source import Source
 from sluice_components.project.split import GroupedSplit, Reserve, Split, TemporalSplit
@@ -154,6 +155,8 @@ class Project(Section):
     """Tables that add columns to the main table, joined in this order."""
     views: tuple[View, ...] = Field(default=(), exclude_if=is_unset)
     """Feature views: latest values and window aggregates from other tables, point in time."""
+    steps: tuple[OwnStep, ...] = Field(default=(), exclude_if=is_unset)
+    """Your own functions that take a table and return a table, run in this order."""
     columns: tuple[Column, ...] = Field(alias="schema", min_length=1)
     """The data contract: the columns to keep and the constraints on their values."""
     max_quarantined: float = Field(default=MAX_QUARANTINED, ge=0, le=1)

@@ -2,13 +2,16 @@
 
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
+
+from sluice_base.errors import InvalidValueError
 
 from sluice_components.errors import ProjectError
 from sluice_components.parameter import LONGEST_PACKED, packed_size
-from sluice_components.problem import Problem
+from sluice_components.problem import KeyPath, Problem
 from sluice_components.project.avro_schemas import inline_schemas
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.own_code import OwnCode, find_own_code
 from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.shared_views import inline_views
@@ -41,6 +44,7 @@ def build_project(document: Document, folder: Path) -> Project:
     sections, unfit = dict(shape.sections), list[Problem]()
     if "features" in sections:
         sections["features"], unfit = read_function(sections["features"], folder)
+    sections = {name: _read_code(one, (name,), folder, unfit) for name, one in sections.items()}
     problems = [
         *document.repeated,
         *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
@@ -55,6 +59,24 @@ def build_project(document: Document, folder: Path) -> Project:
     return project
 
 
+def _read_code(value: Any, path: KeyPath, folder: Path, problems: list[Problem]) -> Any:
+    """Return a section with the files of every function that it names, and add their problems."""
+    if not any(find_own_code(value)):
+        return value
+    if isinstance(value, tuple):
+        return tuple(_read_code(one, (*path, n), folder, problems) for n, one in enumerate(value))
+    if not isinstance(value, OwnCode):
+        read = {name: _read_code(one, (*path, name), folder, problems) for name, one in value}
+        return value.model_copy(update={k: v for k, v in read.items() if any(find_own_code(v))})
+    from sluice_components.own_code.project_files import read_code  # noqa: PLC0415 - slow
+
+    try:
+        return value.model_copy(update=read_code(value, folder))
+    except InvalidValueError as error:
+        problems.append(Problem(path=path, code=error.code, message=str(error)))
+        return value
+
+
 def _require_size(project: Project, file: str) -> None:
     size, features = packed_size(as_parameter(project)), project.features
     if features.select:  # the selection reasons are passed along with the project
@@ -64,7 +86,7 @@ def _require_size(project: Project, file: str) -> None:
             f"{file}: the project is too large to pass to a pipeline step ({size:,} characters"
             f" compressed, limit {LONGEST_PACKED:,})",
             hint="remove unused columns from `schema`, long `categories` lists, and unneeded code"
-            " from the module of `features.function`",
+            " from the modules of your functions",
             code="ProjectTooLarge",
         )
 

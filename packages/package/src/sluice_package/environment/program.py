@@ -12,6 +12,7 @@ import os
 import platform
 import sys
 import threading
+import traceback
 from importlib import metadata
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -88,7 +89,8 @@ def _serve(connection: Connection, wire: Any) -> None:
             response = wire.dump((_OPERATIONS[operation](*args), None), refer)
         except (Exception, SystemExit) as error:  # noqa: BLE001 - raised again in the parent
             name = error.name if isinstance(error, ImportError) else None
-            response = wire.dump((None, (_list_classes(error), str(error), name)), refer)
+            frames = [tuple(one) for one in traceback.extract_tb(error.__traceback__)]
+            response = wire.dump((None, (_list_classes(error), str(error), name, frames)), refer)
         connection.send_bytes(response)
 
 

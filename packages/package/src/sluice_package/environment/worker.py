@@ -204,12 +204,14 @@ def _mimic(classes: _Classes, base: type) -> type:
     return base
 
 
-def _rebuild_exception(classes: _Classes, text: str, name: str | None) -> BaseException:
+def _rebuild_exception(
+    classes: _Classes, text: str, name: str | None, frames: list[tuple[str, int, str, str]]
+) -> BaseException:
     known = (getattr(builtins, one, None) for module, one in classes if module == "builtins")
     # Unicode errors and exception groups require other arguments.
     base = next(one for one in known if one and not one.__name__.endswith(("codeError", "Group")))
     members = {"__module__": classes[0][0], "__str__": lambda _: text, "name": name}
-    error: BaseException = type(classes[0][1], (base,), members)(text)
+    error: BaseException = type(classes[0][1], (base,), members | {"remote_frames": frames})(text)
     return error
 
 

@@ -1,0 +1,189 @@
+"""Calls a team's function: a step, a check or a training function.
+
+The function runs from a copy of its files, which is also its working directory. It therefore finds
+the same files in every place, and none that its digest does not cover. This is no security
+boundary.
+"""
+
+import faulthandler
+import importlib
+import inspect
+import os
+import platform
+import random
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import ExitStack, chdir, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import numpy as np
+import pandas as pd
+from sluice_package.environment.build import build_environment
+from sluice_package.environment.interpreter import read_versions
+from sluice_package.environment.requirements import Requirements
+from sluice_package.environment.worker import Worker
+from sluice_package.errors import PackageError
+from sluice_package.imported.own_modules import OwnModules
+
+from sluice_components.errors import OwnCodeError
+from sluice_components.project.field_types import format_duration
+from sluice_components.project.own_code import OwnCode
+
+_GRACE_SECONDS: Final = 10
+"""A step whose function ignores the timeout, as native code does, exits this much later."""
+
+
+class _TimeoutSignal(BaseException):
+    """Interrupts the function. Its `except Exception` does not catch this."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoadedFunction:
+    """A function that can be called until its `load_function` block ends."""
+
+    code: OwnCode
+    folder: Path
+    """The copy of `code.files`."""
+    function: Any
+    worker: Worker | None
+    """The process of a function with other libraries, whose objects are then proxies."""
+    seed: int
+
+    @property
+    def parameters(self) -> list[str]:
+        """The names of the function's parameters."""
+        signature = self._import("inspect").signature if self.worker else inspect.signature
+        return list(signature(self.function).parameters)
+
+    def __call__(self, *arguments: Any, **named: Any) -> Any:
+        """Call the function with copies of all tables and arrays, and with seeded generators.
+
+        Raises:
+            OwnCodeError: The function raised an exception, exited or timed out.
+        """
+        tables = (one for one in (*arguments, *named.values()) if isinstance(one, pd.DataFrame))
+        is_personal = any(one.attrs.get("personal") for one in tables)
+        copies = [*map(_copy, arguments)], {name: _copy(one) for name, one in named.items()}
+        for name in ("random", "numpy.random"):
+            self._import(name).seed(self.seed)
+        with _report_failure(self.code, self.folder, is_personal=is_personal):
+            return self.function(*copies[0], **copies[1])
+
+    def build_error(self, problem: str, *, code: str, hint: str = "") -> OwnCodeError:
+        """Return an error about the function's result, such as `returned None`."""
+        return OwnCodeError(f"{self.code.function} {problem}", hint=hint, code=code)
+
+    def _import(self, name: str) -> Any:
+        return (self.worker or importlib).import_module(name)
+
+
+@contextmanager
+def load_function(code: OwnCode, seed: int = 0) -> Iterator[LoadedFunction]:
+    """Import a function. Its modules are importable, and can be pickled, only within the block.
+
+    Raises:
+        OwnCodeError: The import failed or timed out, or its libraries cannot be installed.
+    """
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(TemporaryDirectory(prefix="sluice-code-"))).resolve()
+        write_files(code.files, folder)
+        python = _find_interpreter(code)
+        stack.callback(random.setstate, random.getstate())
+        stack.callback(np.random.set_state, np.random.get_state())  # noqa: NPY002 - scripts use it
+        worker = None
+        if python is None:
+            stack.enter_context(OwnModules(folder).activate())
+        else:
+            with chdir(folder):
+                worker = stack.enter_context(Worker(python))
+            worker.add_path(folder)
+        with _report_failure(code, folder, is_personal=False):
+            function = getattr((worker or importlib).import_module(code.module), code.name)
+        yield LoadedFunction(code=code, folder=folder, function=function, worker=worker, seed=seed)
+
+
+def write_files(files: Mapping[str, str], folder: Path) -> None:
+    """Write the `files` of a function into a folder."""
+    for path, text in files.items():
+        (folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (folder / path).write_text(text, encoding="utf-8")
+
+
+def _find_interpreter(code: OwnCode) -> Path | None:
+    """Return an interpreter with the function's libraries, or None if this one has them."""
+    python = platform.python_version()
+    if not code.libraries or not Requirements.parse(python, code.libraries).compare():
+        return None
+    usual = read_versions(("numpy", "pandas"))
+    pins = (f"{name}=={usual[name]}" for name in ("numpy", "pandas"))
+    try:
+        return build_environment(Requirements.parse(python, [*pins, *code.libraries]))
+    except PackageError as error:
+        raise OwnCodeError(
+            f"{code.function} needs {', '.join(code.libraries)}: {error.problem}",
+            hint="install these versions, or in a cluster give the step an `image` that has them",
+            code=error.code,
+        ) from error
+
+
+def _copy(value: Any) -> Any:
+    is_data = isinstance(value, pd.DataFrame | pd.Series | np.ndarray | dict | list)
+    return value.copy() if is_data else value
+
+
+@contextmanager
+def _report_failure(code: OwnCode, folder: Path, *, is_personal: bool) -> Iterator[None]:
+    """Run a team's code, and replace its exception by one that starts with its file and line."""
+    try:
+        with chdir(folder), _limit_time(code.timeout.total_seconds()):
+            yield
+    except (Exception, SystemExit, _TimeoutSignal) as error:  # noqa: BLE001 - any code can run here
+        frames = [*traceback.extract_tb(error.__traceback__), *getattr(error, "remote_frames", ())]
+        frames = [one for one in traceback.StackSummary.from_list(frames) if one[0] != __file__]
+        own = [one for one in frames if Path(one.filename).is_relative_to(folder)]
+        place = f"{own[-1].filename}:{own[-1].lineno}" if own else code.file
+        problem, hint, reason = _describe(error, code, is_personal=is_personal)
+        lines = traceback.format_list(frames[frames.index(own[0]) :]) if own else []
+        text = "".join(["Traceback (most recent call last):\n", *lines, f"{problem}\n"])
+        sys.stderr.write(text.replace(f"{folder}{os.sep}", ""))
+        message = f"{place}: {problem}".replace(f"{folder}{os.sep}", "")
+        raise OwnCodeError(message, hint=hint, code=reason) from None
+
+
+def _describe(error: BaseException, code: OwnCode, *, is_personal: bool) -> tuple[str, str, str]:
+    """Return the problem, the hint and the error code."""
+    if isinstance(error, _TimeoutSignal):
+        problem = f"{code.name} did not finish within {format_duration(code.timeout)}"
+        return problem, "make it faster, or increase its `timeout`", "FunctionTimedOut"
+    hint = ""
+    if isinstance(error, ModuleNotFoundError):
+        hint = "install it, or add it to the function's `libraries`"
+    elif isinstance(error, FileNotFoundError):
+        hint = "the function gets no files of the project except its code; use `joins` for tables"
+    text = "the message is hidden because it may contain personal data" if is_personal else error
+    return f"{type(error).__name__}: {text}", hint, "FunctionFailed"
+
+
+@contextmanager
+def _limit_time(seconds: float) -> Iterator[None]:
+    """Interrupt the block. Only a step's own process is ended if that has no effect."""
+
+    def interrupt(*_: object) -> None:
+        raise _TimeoutSignal
+
+    with ExitStack() as stack:
+        if "_KFP_RUNTIME" in os.environ:
+            faulthandler.dump_traceback_later(seconds + _GRACE_SECONDS, exit=True, file=2)
+            stack.callback(faulthandler.cancel_dump_traceback_later)
+        if threading.current_thread() is threading.main_thread():
+            handler: Callable[..., object] | int | None = signal.signal(signal.SIGALRM, interrupt)
+            stack.callback(signal.signal, signal.SIGALRM, handler)
+            earlier = signal.setitimer(signal.ITIMER_REAL, seconds)
+            stack.callback(signal.setitimer, signal.ITIMER_REAL, *earlier)
+        yield
