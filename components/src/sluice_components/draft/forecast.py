@@ -46,8 +46,9 @@ estimator:
 # after the evaluation, the model is refitted on all rows
 refit: true
 
-# a model that does not beat this earlier value of its series is rejected
+# a model that does not beat a constant and this earlier value of its series is rejected
 checks:
+  constant: true
   baseline: {{metric: {metric}, column: {baseline}, confidence: 0}}
 
 # all series are judged together, so a small one cannot block a better model

@@ -174,6 +174,49 @@ def check_baseline(
     return CheckResult(name="baseline", state=state, reason=reason)
 
 
+def find_defeat(said: AnyPredictions, constant: ConstantAnswer, objective: Objective) -> str:
+    """Return how the model loses to the best constant on its objective, or an empty string.
+
+    A weak classifier predicts nearly always the commonest class, so its accuracy is lower about
+    half of the time. It passes if only its better probabilities are significant.
+    """
+    if objective.costs and isinstance(said, Predictions):
+        is_positive = said.truth == said.classes.index(str(objective.positive))
+        costs = np.where(
+            is_positive, objective.costs.false_negative, objective.costs.false_positive
+        )
+        ours = float(np.mean(costs * (said.predicted != said.truth)))
+        theirs = float(min(np.mean(costs * is_positive), np.mean(costs * ~is_positive)))
+        values = f"{format_value(ours)} vs. {format_value(theirs)}"
+        return f"cost per row {values} (always the cheaper class)" if ours > theirs else ""
+    metric = _choose_metric(objective)
+    new, old = measure(metric, said), measure(metric, constant.choose(metric))
+    if new is None or old is None or metric.sign * (new - old) >= 0:
+        return ""
+    if metric is Metric.ACCURACY:
+        found = dict(_compare(said, constant))
+        if Metric.BRIER in found and found[Metric.BRIER].low > 0 and found[metric].high >= 0:
+            return ""
+    return f"{metric} {format_value(new)} vs. {format_value(old)} ({constant.describe(metric)})"
+
+
+def _choose_metric(objective: Objective) -> AnyMetric:
+    """Return the metric that stands for an objective without costs."""
+    if objective.quantile:
+        return RegressionMetric.PINBALL_LOSS
+    if objective.capacity:
+        return Metric.AVERAGE_PRECISION
+    if objective.loss == "absolute":
+        return RegressionMetric.MEAN_ABSOLUTE_ERROR
+    metrics: dict[Goal, AnyMetric] = {
+        Goal.AMOUNT: RegressionMetric.ROOT_MEAN_SQUARED_ERROR,
+        Goal.CLASSIFY: Metric.ACCURACY,
+        Goal.SCORE: Metric.BRIER,
+        Goal.DETECT: Metric.BALANCED_ACCURACY,
+    }
+    return metrics[objective.goal]
+
+
 def _find_shortfall(said: AnyPredictions, constant: ConstantAnswer, rule: BaselineCheck) -> str:
     """Return why the project's baseline rule is not met, or an empty string."""
     pair = said, constant.choose(rule.metric)

@@ -13,6 +13,7 @@ from sluice_package.objective import (
     infer_goal,
 )
 
+from sluice_components.evaluate.baseline import ConstantAnswer, find_defeat
 from sluice_components.evaluate.checks import ExaminedModel
 from sluice_components.evaluation_report import (
     OUTLIER_CHECK,
@@ -113,8 +114,7 @@ def check_detection(
     if not isinstance(said, Predictions) or name is None or objective.needs_scores:
         return None
     place = said.classes.index(name)
-    is_dummy = type(_find_estimator(one.model)).__module__.startswith("sklearn.dummy")
-    if is_dummy or (said.predicted == place).any():
+    if _is_dummy(one.model) or (said.predicted == place).any():
         return None
     positives = int((said.truth == place).sum())
     remedy = _choose_remedy(said, objective)
@@ -130,6 +130,22 @@ def check_detection(
         reason += ", or allow it with `detection: false` under `checks`"
         return CheckResult(name="detection", state=CheckState.FAILED, reason=reason)
     return CheckResult(name="detection", state=CheckState.WARNING, reason=reason)
+
+
+def check_beats_constant(
+    one: ExaminedModel, constant: ConstantAnswer | None, objective: Objective
+) -> CheckResult | None:
+    """Reject a model that is worse than a constant on its objective, unless it is a dummy."""
+    if constant is None or _is_dummy(one.model):
+        return None
+    if not (defeat := find_defeat(one.said, constant, objective)):
+        return None
+    reason = (
+        f"the model is worse than a constant on its objective: {defeat}; try other features,"
+        " another estimator or another `objective`, or allow it with `constant: false` under"
+        " `checks`"
+    )
+    return CheckResult(name="constant", state=CheckState.FAILED, reason=reason)
 
 
 def check_harm(judged: Comparison, *, is_refused: bool) -> Comparison:
@@ -164,5 +180,6 @@ def _choose_remedy(said: Predictions, objective: Objective) -> str:
     return "check the costs and the threshold" if objective.costs else "set a lower `threshold`"
 
 
-def _find_estimator(model: Any) -> Any:
-    return model[-1] if isinstance(model, Pipeline) else model
+def _is_dummy(model: Any) -> bool:
+    estimator = model[-1] if isinstance(model, Pipeline) else model
+    return type(estimator).__module__.startswith("sklearn.dummy")

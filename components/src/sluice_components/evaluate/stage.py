@@ -40,6 +40,7 @@ from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
 from sluice_components.evaluate.objective_checks import (
     build_objective,
+    check_beats_constant,
     check_detection,
     check_harm,
     check_losses,
@@ -189,6 +190,7 @@ def evaluate(
     ruled = [rule.metric.value for rule in config.acceptance]
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
+    required = constant if config.checks.constant else None
     if config.baseline_column and isinstance(predictions, RegressionPredictions):
         constant = build_column_baseline(frame[config.baseline_column], predictions)
     refit = Refit(
@@ -231,6 +233,7 @@ def evaluate(
     doubt = config.tuned.warning if config.tuned else ""
     findings = (
         CheckResult(name="threshold", state=CheckState.WARNING, reason=doubt) if doubt else None,
+        check_beats_constant(examined, required, objective),
         check_outlier(learned, predictions),
         check_probabilities(objective),
         check_detection(examined, objective, is_refused=config.checks.detection and not is_exempt),

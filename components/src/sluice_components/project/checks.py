@@ -244,7 +244,10 @@ class Checks(Section):
     """Model checks in addition to metric limits. A disabled check produces at most a warning."""
 
     constant: bool = False
-    """Reject a model that predicts the same value for every row, except `sklearn.dummy` models."""
+    """Reject a model that is constant, or worse than a constant on its objective.
+
+    `sluice init` enables this. It does not apply to `sklearn.dummy` models.
+    """
     detection: bool = Field(default=True, exclude_if=bool)
     """Reject a model that never predicts the class of interest, except `sklearn.dummy` models."""
     objective: bool = Field(default=True, exclude_if=bool)

@@ -14,8 +14,9 @@ from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState, Evaluation, tabulate_metrics
 from sluice_components.holdout_predictions import RegressionPredictions, predict_holdout
 from sluice_components.markdown import escape_markdown
-from sluice_components.project.checks import Acceptance
+from sluice_components.project.checks import Acceptance, BaselineCheck, Checks
 from sluice_components.project.metrics import Metric
+from sluice_components.project.target import StatedObjective
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 from support.messages import assert_message
 
@@ -112,3 +113,54 @@ def test_a_class_without_rows_shows_dashes_instead_of_rates(poor):
     of_none = poor.per_class[1].model_copy(update={"name": "rare", "rows": 0})
     page = html_report(poor.model_copy(update={"per_class": (poor.per_class[0], of_none)}), "title")
     assert "<td>rare</td><td>0</td><td>\N{EN DASH}</td><td>\N{EN DASH}</td>" in page
+
+
+def refusals_of(learner, target, checks, shift=0.0, **settings):
+    """Evaluate a model of trips with another target, whose hold-out is `shift` further away."""
+    rows, held = (trips(600, seed).assign(**{TARGET: target}) for seed in (5, 9))
+    held["distance"] += shift
+    config = EvaluationConfig(target=TARGET, features=FEATURES.names, checks=checks, **settings)
+    return evaluate(fitted(rows, learner).model, examples(rows), examples(held), config).refusals
+
+
+def price(rows):
+    return rows["distance"].fillna(800) + 10 * rows["hour"]
+
+
+def coin(rows):
+    return np.random.default_rng(int(rows["id"].iloc[0])).random(len(rows)) < 0.25
+
+
+def test_a_drafted_project_rejects_a_regression_that_ranks_well_but_loses_to_the_mean():
+    ridge, drafted = estimator("linear_model.Ridge"), Checks(constant=True)
+
+    (refusal,) = refusals_of(ridge, price, drafted, shift=2000)
+
+    assert_message(refusal, "worse than a constant", "root_mean_squared_error", "constant: false")
+    assert refusals_of(ridge, price, drafted) == ()
+    assert refusals_of(ridge, price, Checks(), shift=2000) == ()
+
+
+def test_a_forecast_that_beats_its_baseline_column_must_also_beat_a_constant():
+    column = BaselineCheck(metric="mean_absolute_error", column="id", confidence=0)
+    checks = Checks(constant=True, baseline=column)
+
+    (refusal,) = refusals_of(estimator("linear_model.Ridge"), price, checks, shift=2000)
+
+    assert "worse than a constant" in refusal
+
+
+@pytest.mark.parametrize(
+    ("objective", "measure"),
+    [
+        ({"goal": "classify"}, "accuracy"),
+        ({"goal": "score"}, "brier"),
+        ({"goal": "classify", "costs": {"false_positive": 1, "false_negative": 9}}, "cost"),
+    ],
+)
+def test_a_classifier_is_compared_with_a_constant_on_its_own_objective(objective, measure):
+    tree, stated = estimator("tree.DecisionTreeClassifier"), StatedObjective(**objective)
+
+    (refusal,) = refusals_of(tree, coin, Checks(constant=True), objective=stated)
+
+    assert_message(refusal, "worse than a constant", measure)
