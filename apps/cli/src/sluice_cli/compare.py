@@ -5,6 +5,7 @@ from sluice.services.compare.result import ComparisonResult
 from sluice.services.messages.text import to_one_line
 
 from sluice_cli.backtest import print_verdict, print_wrapped
+from sluice_cli.explanation import show_explanation
 from sluice_cli.options import Output
 from sluice_cli.output import align_columns, print_json, print_text
 
@@ -18,4 +19,5 @@ def show_comparison(result: ComparisonResult, output: Output) -> None:
         print_text("\n".join(align_columns(rows)) + "\n")
     for remark in (*list_remarks(result), *result.notes):
         print_wrapped(to_one_line(remark))
+    show_explanation(result.why)
     print_verdict(f"{result.verdict}: {result.message}", result.verdict)

@@ -83,7 +83,7 @@ def _find_dates(data: Any, options: CompareOptions) -> dict[str, Any]:
     with suppress(
         CodedError, InvalidInputError
     ):  # the comparison reports whatever concerns its own columns
-        for name, cells in _iter_first_rows(data, stated):
+        for name, cells in iter_first_rows(data, stated):
             is_free = fold_name(name) not in used and not _OTHER_TIME.search(name)
             if is_free and _holds_dates(name, cells, stated):
                 found[name] = name
@@ -93,7 +93,8 @@ def _find_dates(data: Any, options: CompareOptions) -> dict[str, Any]:
     return {name: one for name, one in found.items() if fold_name(name) in _PLAIN_NAMES} or found
 
 
-def _iter_first_rows(data: Any, stated: TableFormat) -> Iterator[tuple[str, pa.ChunkedArray]]:
+def iter_first_rows(data: Any, stated: TableFormat) -> Iterator[tuple[str, pa.ChunkedArray]]:
+    """Yield the name and the first cells of each column."""
     if isinstance(data, pd.DataFrame | Mapping):
         for name, values in ((key, one) for key, one in data.items() if isinstance(key, str)):
             with suppress(InvalidInputError, TypeError):  # such as a column of lists

@@ -9,6 +9,7 @@ from sluice_core.api.v1alpha1 import Metric
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
 from sluice_judge.compare.result import Comparison, GateResult
+from sluice_judge.explain.result import Explanation
 from sluice_ui.charts import Chart, Line, Rule
 from sluice_ui.environment import load_environment
 from sluice_ui.formats import capitalize
@@ -52,13 +53,16 @@ def list_remarks(result: Comparison) -> list[str]:
     return remarks
 
 
-def render_report(result: Comparison, metrics: Metrics, notes: Sequence[str]) -> str:
+def render_report(
+    result: Comparison, metrics: Metrics, notes: Sequence[str], why: Explanation | None
+) -> str:
     """Return the report as one HTML file."""
     return (
         load_environment("sluice")
         .get_template("compare/report.html")
         .render(
             result=result,
+            why=why,
             tones=_TONES,
             remarks=[*list_remarks(result), *notes],
             metrics=tabulate_metrics(metrics)[1:],
@@ -74,6 +78,7 @@ def estimate_height(result: Comparison) -> int:
     segments = len(result.gates[0].segments)
     return (
         740
+        + 420 * bool(getattr(result, "explanation", ()))
         + 90 * len(result.gates)
         + 360 * (len(result.days) > 1)
         + 40 * (segments and segments + 4)

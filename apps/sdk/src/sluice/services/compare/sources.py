@@ -19,6 +19,7 @@ from sluice_components.table.cells import clean_text
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import MISSING_WORDS, TableFormat
 from sluice_components.table.layout import respell_header
+from sluice_components.table.read import find_filled_rows
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
@@ -99,6 +100,25 @@ def read_columns(
         _refuse_missing_class(files, [columns[key] for key in REQUIRED], names)
     found = count_separators(columns[key] for key in in_text if key in {*NUMERIC, "weight"})
     return columns | {key: replace(columns[key], table_numbers=found) for key in in_text}
+
+
+def read_inputs(
+    data: Any, names: Sequence[str], used: Sequence[str], stated: TableFormat
+) -> dict[str, Column]:
+    """Return further columns, for the rows that `read_columns` returns for the `used` ones."""
+    if isinstance(data, str | os.PathLike):
+        files = list_files(os.fspath(data))
+        data = read_files(files, stated, [*dict.fromkeys((*used, *names))], used)
+        if used and all(data[one].null_count for one in used):
+            data = data.filter(find_filled_rows(data.select(used)))
+    elif is_table(data) and not isinstance(data, pd.DataFrame):
+        data = to_arrow_table(data, names)
+    columns = {}
+    for name in names:
+        with suppress(InvalidInputError):  # such as a column of lists
+            cells = to_cells(name, _select(data, name))
+            columns[name] = Column(name=name, cells=cells, format=stated, locate=_locate_row)
+    return columns
 
 
 def _refuse_missing_class(

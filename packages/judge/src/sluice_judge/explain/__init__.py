@@ -1,0 +1,1 @@
+"""Finds the rows on which a model is worse. An explanation never changes a verdict."""
