@@ -36,6 +36,7 @@ def pinned_requirements(model: Any = None) -> tuple[str, ...]:
     carried = find_code(model)
     used = {type(part).__module__.partition(".")[0] for part in parts} - carried.keys()
     used |= {name for text in carried.values() for _, name in list_imports(text, later=True)}
+    used.update(*(part.libraries for part in parts if type(part).__name__ == "OwnModel"))
     others = find_packages(used)
     names = dict.fromkeys((*NEEDED_TO_PREDICT, *others))
     return tuple(f"{name}=={version(name)}" for name in names)

@@ -102,10 +102,11 @@ def add_evaluation(run: Run, package: ModelPackage) -> Run:
         )
         for one in found.checks
     ]
+    section = package.lineage["parameters"]["values"]["estimator"]
     dropped = found.selection.dropped if found.selection else ()
     return replace(
         run,
-        estimator=package.lineage["parameters"]["values"]["estimator"]["class"],
+        estimator=section.get("class") or section["function"]["function"],
         baseline=found.baseline.metrics if found.baseline else {},
         checks=tuple(checks),
         warnings=found.warnings,

@@ -32,8 +32,11 @@ class Training(ClientBase):
         costs: Mapping[str, float] | None = None,
         capacity: float | None = None,
         weight: str | None = None,
+        loss: str | None = None,
         threshold: float | str | None = None,
         estimator: Any = None,
+        sample_weight: Any = None,
+        groups: Any = None,
         params: Mapping[str, Any] | None = None,
         config: Mapping[str, Any] | None = None,
         idempotency_key: str = "",
@@ -56,6 +59,14 @@ class Training(ClientBase):
         )
 
         changes, parameters = require_mapping(config, "config"), require_mapping(params, "params")
+        given = {"sample_weight": sample_weight, "groups": groups}
+        extras, own = {key: one for key, one in given.items() if one is not None}, None
+        if extras and isinstance(estimator, str | type | None):
+            raise InvalidInputError(
+                f"`{min(extras)}` requires an object or a function as `estimator`",
+                hint="pass one, such as a Pipeline that also encodes the columns",
+                code="ConflictingArguments",
+            )
         if estimator is not None:
             if "estimator" in changes:
                 raise InvalidInputError(
@@ -64,6 +75,10 @@ class Training(ClientBase):
                     code="ConflictingArguments",
                 )
             changes["estimator"] = describe_estimator(estimator)
+            if extras or changes["estimator"] is None:
+                from sluice.services.training.own_estimator import describe_own
+
+                changes["estimator"], own, data = describe_own(estimator, data, extras)
         if "objective" in changes and (objective or weight or capacity or costs is not None):
             raise InvalidInputError(
                 "both `config` and other arguments specify the objective",
@@ -79,7 +94,9 @@ class Training(ClientBase):
             costs=None if costs is None else require_mapping(costs, "costs"),
             capacity=to_plain(capacity, "capacity"),
             weight=to_plain(weight, "weight"),
+            loss=to_plain(loss, "loss"),
             threshold=to_plain(threshold, "threshold"),
+            own=own,
         )
         request = replace(request, key=digest_key(idempotency_key), home=self._target.home)
         with show_progress(is_shown=progress):
@@ -192,8 +209,11 @@ def train(
     costs: Mapping[str, float] | None = None,
     capacity: float | None = None,
     weight: str | None = None,
+    loss: str | None = None,
     threshold: float | str | None = None,
     estimator: Any = None,
+    sample_weight: Any = None,
+    groups: Any = None,
     params: Mapping[str, Any] | None = None,
     config: Mapping[str, Any] | None = None,
     workspace: PathLike | None = None,
@@ -215,10 +235,19 @@ def train(
             table, the threshold then minimizes them, and the objective defaults to `detect`.
         capacity: The share of top-scoring rows that you act on, such as 0.01.
         weight: The column by which comparisons weight each row. It requires `objective`.
+        loss: Your own loss of one row, as an expression such as
+            `abs(prediction - label) > 0.1 * label`. It decides tuning, acceptance and the champion
+            comparison.
         threshold: The probability from which the positive class is predicted, or `"auto"` to choose
             it by cross-validation. For a table with a rare class, `"auto"` is the default.
         estimator: A classifier or regressor such as `RandomForestClassifier(max_depth=8)`, or the
-            full name of its class. Only its class and parameters are used.
+            full name of its class, for which Sluice encodes the columns. A composite object such as
+            a `Pipeline` or a search gets the raw columns instead. So does a function that takes the
+            training rows, or `X` and `y`, and returns a model. Their source code is saved.
+        sample_weight: The column with the weight of each row in the fit, or these weights. The
+            estimator then gets the raw columns.
+        groups: The column with the groups for a splitter such as `GroupKFold`, or these groups.
+            The hold-out then also consists of whole groups, unless it is the latest rows.
         params: Parameters for the estimator, in addition to those that it already has. Without
             `estimator`, Sluice chooses one for the table, and `Run.estimator` names it.
         config: Keys of `sluice.yaml`, such as `acceptance` or `tune`. Each replaces the same key of
@@ -238,8 +267,11 @@ def train(
         costs=costs,
         capacity=capacity,
         weight=weight,
+        loss=loss,
         threshold=threshold,
         estimator=estimator,
+        sample_weight=sample_weight,
+        groups=groups,
         params=params,
         config=config,
         progress=progress,

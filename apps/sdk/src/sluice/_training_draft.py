@@ -21,7 +21,7 @@ from sluice.services.installation.target import Target
 from sluice.services.training.objective import parse_objective
 from sluice.services.training.project_text import infer_text, parse_draft, read_draft
 
-_SETTINGS = ("quantile", "capacity", "weight")
+_SETTINGS = ("quantile", "capacity", "weight", "loss")
 _MIN_RANK_CORRELATION = 0.2
 """Replaces the drafted rule on r2, which a correct quantile forecast can fail."""
 
@@ -53,6 +53,12 @@ def draft_request(
         # The drafted goal may not fit a changed target, so the evaluation infers it again.
         is_outdated = changes.keys() & {"target", "schema"}
         changes["objective"] = None if is_outdated else sections["objective"] | {"inferred": True}
+    if request.loss is not None:
+        settled = _to_dict(changes.get("objective") or own)
+        changes["objective"] = {k: v for k, v in settled.items() if k != "inferred"}
+        changes["objective"]["loss"] = request.loss
+        if is_table:  # the check against a constant uses the loss instead
+            changes.setdefault("acceptance", None)
     if is_table and "acceptance" not in changes and _has_quantile(sections, request):
         changes["acceptance"] = [{"metric": "rank_correlation", "minimum": _MIN_RANK_CORRELATION}]
     # The evaluation's notes name the objective that was finally used.
@@ -75,7 +81,13 @@ def _to_dict(section: Any) -> dict[str, Any]:
 def _infer(table: Table, request: TrainingRequest, workspace: Path, target: Target) -> Draft:
     """Draft a project with the previous version's classes, and with its goal in a close case."""
     infer = partial(
-        infer_text, table.name, table.path, request.base, table.target, is_frame=table.is_frame
+        infer_text,
+        table.name,
+        table.path,
+        request.base,
+        table.target,
+        is_frame=table.is_frame,
+        own=request.own,
     )
     has_target = "target" in request.config
     section = _to_dict(request.config.get("objective"))

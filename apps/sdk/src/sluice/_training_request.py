@@ -1,20 +1,24 @@
 """Checks the arguments of `train`, and converts them to plain values for the helper process."""
 
-import inspect
 import math
 import os
 import re
-import sys
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from numbers import Integral
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
 
+if TYPE_CHECKING:
+    from sluice_components.draft.own_inputs import OwnInputs
+
 PROJECT_FILE: Final = defaults.PROJECT_FILE.name
+_LIBRARIES: Final = ("sklearn.", "lightgbm", "xgboost")
+"""These need no look-up, which takes a second."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,7 +45,10 @@ class TrainingRequest:
     costs: Mapping[str, Any] | None = None
     capacity: float | None = None
     weight: str | None = None
+    loss: str | None = None
     threshold: float | str | None = None
+    own: "OwnInputs | None" = None
+    """What the estimator needs, if it is the user's own code."""
     key: str = ""
     """The digest of the idempotency key, if there is one."""
     home: Path | None = None
@@ -94,41 +101,36 @@ def _derive_name(target: str) -> str:
     return name if name[:1].isalpha() else "model"
 
 
-def describe_estimator(estimator: Any) -> dict[str, Any]:
-    """Return the `estimator` section for an estimator, its class, or the name of its class."""
+def describe_estimator(estimator: Any) -> dict[str, Any] | None:
+    """Return the `estimator` section for a library's estimator, its class, or the name of that.
+
+    Return None for a function, and for an object that a class and plain parameters do not describe.
+    """
     if isinstance(estimator, str):
         return {"class": estimator}
-    if not hasattr(estimator, "get_params") or hasattr(estimator, "steps"):
+    from sluice_components.environment import find_packages
+    from sluice_components.own_code.live_source import find_public_module, list_changed_parameters
+
+    kind = estimator if isinstance(estimator, type) else type(estimator)
+    if not hasattr(kind, "get_params"):
+        if callable(estimator) and kind is not estimator and not hasattr(kind, "state_dict"):
+            return None
         raise InvalidInputError(
-            f"`estimator` is a {type(estimator).__name__}",
-            hint="pass one classifier or regressor, such as RandomForestClassifier(), and"
-            " configure preprocessing under `features` in `config`",
+            f"`estimator` is a {kind.__name__}",
+            hint="pass a scikit-learn object such as RandomForestClassifier() or a Pipeline, or a"
+            " function that takes the training rows and returns a model",
             code="InvalidType",
         )
-    if isinstance(estimator, type):
-        return {"class": _name_class(estimator)}
-    kind = type(estimator)
-    defaults = {name: one.default for name, one in inspect.signature(kind).parameters.items()}
-    changed = {
-        name: value
-        for name, value in estimator.get_params(deep=False).items()
-        if repr(value) != repr(defaults.get(name)) and (name in defaults or not _is_nan(value))
-    }
-    return {"class": _name_class(kind), "parameters": to_plain(changed, "estimator")}
-
-
-def _is_nan(value: object) -> bool:
-    return isinstance(value, float) and math.isnan(value)
-
-
-def _name_class(kind: type) -> str:
-    """Return the shortest name, because the private module of a class can change in any release."""
-    parts = kind.__module__.split(".")
-    modules = (".".join(parts[:end]) for end in range(1, len(parts)))
-    public = (
-        one for one in modules if vars(sys.modules.get(one, object)).get(kind.__name__) is kind
-    )
-    return f"{next(public, kind.__module__)}.{kind.__name__}"
+    module = find_public_module(kind)
+    if kind is estimator:
+        return {"class": f"{module or kind.__module__}.{kind.__name__}"}
+    is_library = module.startswith(_LIBRARIES) or find_packages([module.partition(".")[0]])
+    with suppress(InvalidInputError):
+        parameters = to_plain(list_changed_parameters(estimator), "estimator")
+        return (
+            {"class": f"{module}.{kind.__name__}", "parameters": parameters} if is_library else None
+        )
+    return None
 
 
 def require_mapping(value: object, argument: str) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from sluice_components.draft.forecast import Forecast, draft_forecast
 from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.names import is_id_name
 from sluice_components.draft.numeric_times import recognize_times
+from sluice_components.draft.own_inputs import OwnInputs
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.row_time import choose_row_time
@@ -52,6 +53,7 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
     known: Collection[str] = (),
     time: str | None = None,
     forecast: Forecast | None = None,
+    own: OwnInputs | None = None,
 ) -> Draft:
     """Return the project file for a table, and the findings to show to the user.
 
@@ -67,6 +69,7 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         known: The tables and columns that the user declares to be known at prediction time.
         time: The column with the time of each row, or None to infer it.
         forecast: The series and the horizon, if the model forecasts.
+        own: What the team's code needs, if that replaces the estimator.
 
     Raises:
         DataError: The table cannot be read, or has nothing to predict.
@@ -114,6 +117,7 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
             related=related,
             objective=objective,
             known=known,
+            own=own,
         )
         text, repeats = (draft.text, []) if source.changes else group_by_key(draft.text, main, base)
     return replace(

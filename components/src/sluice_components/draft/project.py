@@ -17,6 +17,7 @@ from sluice_components.draft.giveaways import find_hints
 from sluice_components.draft.groups import suggest_group
 from sluice_components.draft.objective import DraftedObjective, draft_objective
 from sluice_components.draft.outcome_dates import warn_of_outcome_dates
+from sluice_components.draft.own_inputs import OwnInputs, warn_of_features
 from sluice_components.draft.owner import find_owner
 from sluice_components.draft.related import RelatedTables
 from sluice_components.draft.related_text import adjust_roles, tell_related, write_related
@@ -67,7 +68,7 @@ class Draft:
     """For a target such as yes/no, the classes that were not chosen: its words, or 0 and 1."""
 
 
-def draft_project(
+def draft_project(  # noqa: PLR0913 - the options of `sluice init`
     name: str,
     source: Source,
     profile: TableProfile,
@@ -77,6 +78,7 @@ def draft_project(
     related: RelatedTables | None = None,
     objective: StatedObjective | None = None,
     known: Collection[str] = (),
+    own: OwnInputs | None = None,
 ) -> Draft:
     """Draft a project that predicts the target from all usable columns.
 
@@ -89,16 +91,16 @@ def draft_project(
         related: The other tables, whose features `profile` already includes.
         objective: What the model is for, or None to infer it.
         known: The columns that the user declares to be known at prediction time.
+        own: What the team's code needs, if that replaces the estimator.
 
     Raises:
         TargetError: There is no usable target or no usable feature.
     """
-    goal, sample = (
-        set_goal(find_target(profile, related.target if related else target)),
-        Sample(profile),
-    )
+    column, sample = find_target(profile, related.target if related else target), Sample(profile)
+    goal = own.set_goal(column) if own else set_goal(column)
     roles, purpose = _assign_roles(sample, goal, now, related), draft_objective(goal, objective)
     roles = remove_overwritten(sample, roles, goal.column, known)
+    roles, passed = own.assign(roles) if own else (roles, [])
     personal = {role.column.name for role in roles if role.use is Use.PERSONAL}
     doubts = tuple(doubt for doubt in profile.doubts if doubt.column not in personal)
     profile = replace(profile, doubts=doubts)
@@ -123,10 +125,12 @@ def draft_project(
         *warn_of_outcome_dates(sample, goal.column, roles),
         *find_year_hint(roles, now),
         *warn_of_updates(sample, roles),
+        *warn_of_features(passed),
     )
     # Trees learn season and hour from the time column. A linear model would extrapolate a trend.
-    has_trees = prefers_trees(goal, has_text=Use.TEXT in inputs)
-    learns_time = inputs == {Use.TIME} or (_is_temporal(roles) and has_trees)
+    has_trees = not own and prefers_trees(goal, has_text=Use.TEXT in inputs)
+    learns_time = (inputs == {Use.TIME} and not passed) or (_is_temporal(roles) and has_trees)
+    listed = [*(one for one in roles if one.use not in _FEATURES), *passed] if own else roles
     sections = [
         f"# Created from {source.title}. See docs/guides/project-file.md for more settings.",
         f"name: {name}",
@@ -135,7 +139,7 @@ def draft_project(
         *write_schema(roles, goal, profile),
         _write_target(goal, purpose),
         purpose.write(),
-        *_write_features(roles, hints, learns_time=learns_time),
+        *_write_features(listed, hints, learns_time=learns_time),
         _write_split(roles, goal),
         write_estimator(
             goal,
@@ -153,7 +157,7 @@ def draft_project(
         f"target: {goal.column.name}, {_tell_goal(goal)}"
         + ("" if target else Text(" (guessed; choose another with {--target})")),
         purpose.describe(),
-        *_tell_columns(roles, learns_time=learns_time),
+        *_tell_columns(listed, learns_time=learns_time),
         *(tell_related(related, roles) if related else ()),
         *hints,
         *suggest_group(roles),
@@ -357,8 +361,11 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
         if names:
             more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
             yield f"{what}: {', '.join(names[:_SHOWN])}{more}"
+    features = {role.column.name for role in roles if role.use in _FEATURES}
     for role in roles:
-        if role.use is Use.TIME:
+        if role.use is Use.PERSONAL and role.column.name in features:
+            yield f"{role.column.name}: looks like personal data, but your code gets it"
+        elif role.use is Use.TIME:
             held = "; the latest rows are held out" if _is_temporal(roles) else ""
             yield (
                 f"{role.column.name}: the time column{', and a feature' * learns_time}{held}; it"
@@ -399,7 +406,7 @@ def _tell_use(role: Role) -> str:
         return "not used, " + role.reason
     return {
         Use.ID: "an ID, not a feature",
-        Use.KEY: "links another table, not a feature",
+        Use.KEY: f"{role.reason or 'links another table'}, not a feature",
         Use.OWNER: "identifies groups of similar rows; each group is held out as a whole",
         Use.PERSONAL: "looks like personal data, not a feature; `personal: true` hides it",
     }.get(role.use, "the target")

@@ -130,10 +130,12 @@ class Simulator:
 
     def _predict(self, origin: date, variant: Variant, rows: pd.DataFrame) -> AnyPredictions:
         known, project = self._select(origin, variant.days), self._project
-        empty = [name for name in project.features.names if known[name].isna().all()]
+        optional = project.features.names if project.estimator.class_ else ()
+        empty = [name for name in optional if known[name].isna().all()]
         features = project.features.without(empty).model_copy(update={"calendar": variant.calendar})
         if (key := (origin, len(known), variant.calendar)) not in self._models:
             settings: dict[str, Any] = {"estimator": project.estimator, "seed": project.seed}
+            settings["task"] = project.task
             self._models[key] = train(known, features=features, target=self._target, **settings)
         model, inputs = self._models[key].model, select_inputs(rows, features.names)
         truth = rows[self._target].to_numpy()

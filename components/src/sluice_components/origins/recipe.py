@@ -2,8 +2,10 @@
 
 import platform
 import sys
+from functools import reduce
 from importlib.metadata import version
 from importlib.util import find_spec
+from operator import getitem
 from typing import Final
 
 from sluice_package.model_code import list_imports
@@ -16,6 +18,7 @@ from sluice_components.environment import (
     source_digest,
 )
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.own_code import find_own_code
 
 _NOT_IN_RECIPE: Final = frozenset(
     {"name", "register", "label_delay", "slices", "protected"}
@@ -32,6 +35,12 @@ def list_parts(project: Project) -> dict[str, str]:
     if function := project.features.function:
         modules |= {name for _, name in list_imports(function.source, later=True)}
     stated = {k: v for k, v in as_parameter(project).items() if k not in _NOT_IN_RECIPE}
+    for path, code in find_own_code(project):
+        if path[0] in stated:  # its digest stands for the files, without comments and layout
+            files: dict[str, str] = reduce(getitem, path, stated).pop("files")
+            texts = (text for name, text in code.prune().files.items() if name.endswith(".py"))
+            imported = {name for text in texts for _, name in list_imports(text, later=True)}
+            modules |= imported - {name.partition("/")[0].removesuffix(".py") for name in files}
     own = (find_spec(name) for name in modules - _KNOWN if name.isidentifier())
     return {
         "code": source_digest((*OUR_SOURCE, *(one.name for one in own if one))),

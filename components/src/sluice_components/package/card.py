@@ -57,7 +57,7 @@ def _model(project: Project, found: Evaluation, compilation: Compilation | None)
     classes = ", ".join(map(escape_markdown, found.classes))
     answer = f"one of {classes}" if classes else "a number"
     return _bullets(
-        f"Estimator: `{project.estimator.class_}`, {stated or 'default parameters'}",
+        f"Estimator: `{project.estimator.name}`, {stated or 'default parameters'}",
         f"Predicts: {format_code(project.target.name)}, {answer}",
         *_interval(found),
         *map(escape_markdown, found.notes),
@@ -110,6 +110,11 @@ def _inputs(project: Project) -> str:
             (name, column.type, used[name], "yes" if column.nullable else "no", _range(column))
         )
     table = _table(("column", "type", "used as", "may be missing", "values"), rows)
+    if own := project.estimator.function:
+        return (
+            f"{table}\n\n{format_code(own.function)} does all preprocessing. Its source is in the"
+            f" package's lineage, and has the digest `{own.digest}`."
+        )
     function = project.features.function
     if function is None:
         return table

@@ -3,7 +3,7 @@
 import json
 import re
 from enum import StrEnum
-from typing import Annotated, Any
+from typing import Annotated, Any, Self
 
 from pydantic import (
     AfterValidator,
@@ -12,15 +12,18 @@ from pydantic import (
     SerializationInfo,
     field_serializer,
     field_validator,
+    model_validator,
 )
 from sluice_base.errors import InvalidValueError
 
 from sluice_components.project.field_types import (
     AS_PARAMETER,
+    ColumnName,
     Section,
     is_unset,
 )
 from sluice_components.project.metrics import AnyMetric
+from sluice_components.project.own_code import OwnCode
 
 
 def _require_class_name(value: str) -> str:
@@ -37,18 +40,59 @@ def _parse_json(value: Any) -> Any:
     return json.loads(value) if isinstance(value, str) else value
 
 
-class Estimator(Section):
-    """A classifier or regressor with the scikit-learn interface."""
+def _is_none(value: object) -> bool:
+    return value is None
 
-    class_: Annotated[str, AfterValidator(_require_class_name)] = Field(alias="class")
+
+class Estimator(Section):
+    """A classifier or regressor with the scikit-learn interface, or your own training function."""
+
+    class_: Annotated[str, AfterValidator(_require_class_name)] = Field(
+        default="", alias="class", exclude_if=is_unset
+    )
     """Fully qualified name of a class from any installed library.
 
     For example, `sklearn.linear_model.LogisticRegression` or `lightgbm.LGBMRegressor`.
     """
+    function: OwnCode | None = Field(default=None, exclude_if=_is_none)
+    """A training function instead of `class`, such as `training.fit`. It does all preprocessing.
+
+    It takes the training rows, or `X` and `y`, and returns a model. Without such parameters, it
+    returns a scikit-learn object, which Sluice fits.
+    """
     parameters: Annotated[dict[str, Any], BeforeValidator(_parse_json)] = Field(
         default_factory=dict
     )
-    """Constructor arguments. Omitted arguments keep their defaults."""
+    """Arguments of the constructor or the function. Omitted arguments keep their defaults."""
+    sample_weight: ColumnName | None = Field(default=None, exclude_if=_is_none)
+    """With `function`: the column with the weight of each training row."""
+    groups: ColumnName | None = Field(default=None, exclude_if=_is_none)
+    """With `function`: the column with the groups for a splitter such as `GroupKFold`."""
+    dtypes: dict[ColumnName, str | tuple[Any, ...]] = Field(
+        default_factory=dict, exclude_if=lambda value: not value
+    )
+    """With `function`: the pandas type of a feature, such as `category` or `float32`.
+
+    A list stands for ordered categories.
+    """
+
+    @property
+    def name(self) -> str:
+        """The full name of the class or the function."""
+        return self.function.function if self.function else self.class_
+
+    @model_validator(mode="after")
+    def _has_one_kind(self) -> Self:
+        if not (self.class_ or self.function):
+            raise InvalidValueError("the key 'class' is missing", code="MissingField")
+        if self.class_ and self.function:
+            raise InvalidValueError("set only `class` or `function`", code="ConflictingFields")
+        if self.class_ and (self.sample_weight or self.groups or self.dtypes):
+            raise InvalidValueError(
+                "`sample_weight`, `groups` and `dtypes` require `function`",
+                code="ConflictingFields",
+            )
+        return self
 
     @field_serializer("parameters")
     def _keep_numbers(self, value: dict[str, Any], info: SerializationInfo) -> dict[str, Any] | str:

@@ -350,6 +350,8 @@ def _check_type(
 
 def check_estimator(estimator: Estimator) -> Iterator[Problem]:
     """Check that the estimator class exists and accepts the parameters."""
+    if estimator.function:
+        return
     found = find_estimator_class(estimator.class_)
     if found is None:
         yield Problem(
@@ -357,6 +359,35 @@ def check_estimator(estimator: Estimator) -> Iterator[Problem]:
         )
     elif hasattr(found, "fit"):  # the other requirements depend on the target
         yield from _check_parameters(estimator, found)
+
+
+def check_training_function(
+    columns: Columns, features: Features, target: Target, estimator: Estimator, tune: Tune | None
+) -> Found:
+    """Check the columns of a training function, and the settings that it replaces."""
+    if estimator.function is None:
+        if any(one.function for one in (tune.estimators if tune else ())):
+            message = "a search cannot try a `function`; name a `class`"
+            yield Problem(path=("tune", "estimators"), code="ConflictingFields", message=message)
+        return
+    replaced: dict[KeyPath, object] = {
+        ("tune",): tune,
+        ("features", "function"): features.function,
+        ("features", "select"): features.select,
+    }
+    for path in filter(replaced.get, replaced):
+        message = "does not apply with `estimator.function`; remove it, and do this in the function"
+        yield Problem(path=path, code="ConflictingFields", message=message)
+    if estimator.function.libraries:
+        message = "a training function uses the installed libraries; install them, and remove this"
+        path = ("estimator", "function", "libraries")
+        yield Problem(path=path, code="ConflictingFields", message=message)
+    for key in ("sample_weight", "groups"):
+        if name := getattr(estimator, key):
+            yield from _check_exists(columns, name, ("estimator", key))
+        if name and name == target.column:
+            message = "must not be the target; derive it from `y` in the function"
+            yield Problem(path=("estimator", key), code="ConflictingFields", message=message)
 
 
 def check_task(columns: Columns, target: Target, estimator: Estimator) -> Found:
@@ -592,6 +623,7 @@ CHECKS: tuple[tuple[Names, Callable[..., Found]], ...] = (
     (("columns", "protected"), _column_list_check("protected")),
     (("estimator",), check_estimator),
     (("columns", "target", "estimator"), check_task),
+    (("columns", "features", "target", "estimator", "tune"), check_training_function),
     (("columns", "target", "acceptance", "champion"), check_metrics),
     (("acceptance", "serving_test"), check_serving),
     (("columns", "features", "target", "time"), check_personal),

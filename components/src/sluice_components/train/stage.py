@@ -30,6 +30,7 @@ from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
+from sluice_components.project.target import Task
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.columns import plan_columns
@@ -37,6 +38,7 @@ from sluice_components.train.estimator import build_estimator, match_class_weigh
 from sluice_components.train.feature_selection import select_features
 from sluice_components.train.feature_use import Examples
 from sluice_components.train.own_function import add_columns, build_own_step, import_shipped
+from sluice_components.train.own_training import Recipe, fit_own
 from sluice_components.train.prediction_interval import calibrate, choose_calibration_rows
 from sluice_components.train.preprocessing import build_pipeline, use_dense_columns
 from sluice_components.train.threshold import ThresholdPlan, tune_threshold
@@ -69,18 +71,42 @@ class FittedModel:
 
 
 def train(
-    frame: pd.DataFrame, *, features: Features, target: str, estimator: Estimator, seed: int
+    frame: pd.DataFrame,
+    *,
+    features: Features,
+    target: str,
+    estimator: Estimator,
+    seed: int,
+    task: str | None = None,
 ) -> FittedModel:
     """Fit the preprocessing steps and the estimator. The same arguments give the same model.
 
+    Only a training function needs the `task`, because an estimator class implies it.
+
     Raises:
+        OwnCodeError: The training function failed, or returned an unusable model.
         SourceError: A feature or the target is not in the table.
         TrainingError: There are no rows, a feature has no values, or the fit failed.
         TargetError: The target has fewer than two distinct values.
         ProjectError: The estimator cannot be constructed.
     """
     _require_columns(frame, (*features.names, target))
-    _require_learnable_rows(frame, features, target)
+    _require_learnable_rows(frame, features, target, allows_empty=bool(estimator.function))
+    if estimator.function:
+        assert task is not None, "the plan of a training function has the task"
+        started = time.perf_counter()
+        recipe = Recipe(
+            estimator=estimator,
+            features=features.names,
+            target=target,
+            is_regression=task == Task.REGRESSION,
+            seed=seed,
+        )
+        model, notes = fit_own(frame, recipe)
+        seconds = time.perf_counter() - started
+        return FittedModel(
+            learner=estimator.name, model=model, rows=len(frame), seconds=seconds, warnings=notes
+        )
     learner = build_estimator(estimator, seed)
     inputs, truth = select_inputs(frame, features.names), select_truth(frame, target, learner)
     match_class_weights(learner, truth)
@@ -143,6 +169,7 @@ def train_plain(source: str, plan: Plain, to: str) -> Plain:
         target=target,
         estimator=Estimator.model_validate(plan["estimator"]),
         seed=int(plan["seed"]),
+        task=plan.get("task"),
     )
     trained = fit(frame)
     interval: Plain = {}
@@ -166,7 +193,8 @@ def find_threshold(fitted: FittedModel, frame: pd.DataFrame, plan: Plain) -> Pla
 
     def fit(rows: pd.DataFrame) -> Any:
         present = features.without([name for name in features.names if rows[name].isna().all()])
-        return train(rows, features=present, target=target, estimator=estimator, seed=seed).model
+        fit = partial(train, target=target, estimator=estimator, seed=seed, task=plan.get("task"))
+        return fit(rows, features=present if estimator.class_ else features).model
 
     wanted = ThresholdPlan(target=target, features=features.names, **plan["threshold"])
     return {"threshold": pack_report(tune_threshold(fitted.model, frame, fit, wanted))}
@@ -233,7 +261,9 @@ def _require_columns(frame: pd.DataFrame, names: tuple[str, ...]) -> None:
         )
 
 
-def _require_learnable_rows(frame: pd.DataFrame, features: Features, target: str) -> None:
+def _require_learnable_rows(
+    frame: pd.DataFrame, features: Features, target: str, *, allows_empty: bool
+) -> None:
     if frame.empty:
         raise TrainingError(
             "there are no training rows",
@@ -241,7 +271,7 @@ def _require_learnable_rows(frame: pd.DataFrame, features: Features, target: str
             code="NoRows",
         )
     for name in features.names:
-        if frame[name].isna().all():
+        if frame[name].isna().all() and not allows_empty:
             raise TrainingError(
                 f"the feature {name!r} is missing in all {len(frame):,} training rows",
                 hint="remove it from `features`, or correct the source",

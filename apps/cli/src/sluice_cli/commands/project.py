@@ -97,6 +97,14 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
     horizon: Annotated[
         str | None, typer.Option(metavar="DURATION", help="how far ahead to forecast, such as 7d")
     ] = None,
+    function: Annotated[
+        str | None,
+        typer.Option(
+            metavar="FILE:NAME",
+            help="train with this function of a script or notebook, such as train.py:fit; none of"
+            " its code runs now",
+        ),
+    ] = None,
     ci: Annotated[
         Provider | None,
         typer.Option(
@@ -110,6 +118,7 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
 
     With --ci, an existing project only gets the workflow. No file is overwritten.
     """
+    script, tables = _read_script(function, file, tables)
     if not tables and (target or query or source):
         raise typer.BadParameter(
             "--target, --query and --source require a table; specify it with --from"
@@ -138,11 +147,29 @@ def init(  # noqa: PLR0913, PLR0917 - one for each option
             time=time,
             series=series or [],
             horizon=horizon,
+            script=script,
         )
     elif not has_project:
         _write_template(name, file)
     if workflow:
         print_text("\n".join((*workflow.write(), *(f"next: {one}" for one in workflow.advice))))
+
+
+def _read_script(
+    function: str | None, file: Path, tables: list[str] | None
+) -> tuple[Any, list[str] | None]:
+    """Return the script of --function, and the tables, which default to the one that it reads."""
+    if function is None:
+        return None, tables
+    from sluice.services.training.script import Script
+
+    script = Script.read(function, file.parent)
+    if tables:
+        return script, tables
+    if not (table := script.extract.table):
+        raise typer.BadParameter("--function requires a table; specify it with --from")
+    beside = script.file.parent / table
+    return script, [str(beside) if beside.exists() else table]
 
 
 def _name_after(target: str | None) -> str | None:

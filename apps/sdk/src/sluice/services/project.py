@@ -25,6 +25,8 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 if TYPE_CHECKING:
     from sluice_components.draft.forecast import Forecast
 
+    from sluice.services.training.script import Script
+
 
 def require_name(name: str) -> None:
     """Validate a model name.
@@ -80,6 +82,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     time: str | None = None,
     series: Sequence[str] = (),
     horizon: str | None = None,
+    script: "Script | None" = None,
 ) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
@@ -95,6 +98,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
         time: The column with the time of each row, or None to infer it.
         series: For a forecast, the columns that identify a series.
         horizon: For a forecast, how far ahead it predicts, such as `7d`.
+        script: The training function, if it replaces the drafted estimator.
 
     Raises:
         ProjectError: The name or a key is invalid, or the file exists.
@@ -116,6 +120,8 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     infer = partial(
         infer_project, name, main, file.parent, target, others=linked, known=known, time=time
     )
+    if script:
+        infer = partial(infer, own=script.inputs, keep_classes=True)
     draft = infer(
         forecast=_parse_forecast(series, horizon, is_single=not (linked or main.is_topic))
     )
@@ -128,9 +134,10 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     if main.avro_schema and is_schema_file(path := source["avro_schema"]):
         stated = write_value(os.path.relpath(path, file.parent))
         text = text.replace(write_value(main.avro_schema), stated)
-    write_project_file(file, text)
+    write_project_file(file, script.insert(text) if script else text)
+    notes = script.save(file) if script else []
     load_project(file)
-    return list(draft.findings)
+    return [*draft.findings, *notes]
 
 
 def _parse_forecast(

@@ -160,7 +160,9 @@ def _list_data(data: Mapping[str, Any], settings: Mapping[str, Any]) -> Iterator
 
 def _format_setting(value: Any) -> str:
     if isinstance(value, dict):
-        given = ((key, _format_setting(one)) for key, one in value.items() if one)
+        given = (
+            (key, _format_setting(one)) for key, one in value.items() if one and key != "files"
+        )
         return "; ".join(f"{key}: {text}" for key, text in given if text not in {"", "{}"})
     if isinstance(value, list):
         return ", ".join(map(_format_setting, value))

@@ -372,6 +372,8 @@ def _format_value(value: object) -> str:
     """Format a number or a part of a spec on one line."""
     if isinstance(value, Mapping):
         filled = {k: v for k, v in value.items() if v not in (None, [], "", "{}")}
+        if "function" in filled:  # its digest stands for the source code
+            filled.pop("files", None)
         texts = {k: _format_value(v) for k, v in filled.items()}
         return ", ".join(
             f"{k} ({text})"

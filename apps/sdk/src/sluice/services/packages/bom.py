@@ -56,7 +56,9 @@ def _describe_model(package: ModelPackage, datasets: list[Plain]) -> Plain:
     imported, code = lineage.get("import", {}), lineage.get("code", {})
     parameters = {
         "task": "classification" if contract.classes else "regression",
-        "modelArchitecture": imported.get("class") or project.get("estimator", {}).get("class"),
+        "modelArchitecture": imported.get("class")
+        or project.get("estimator", {}).get("class")
+        or project.get("estimator", {}).get("function", {}).get("function"),
         "datasets": [] if imported else [{"ref": one["bom-ref"]} for one in datasets],
         "inputs": [{"format": f"{one.name}: {one.type}"} for one in contract.input.columns],
         "outputs": [{"format": contract.target}],

@@ -7,16 +7,20 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from filecmp import cmp
 from functools import lru_cache
+from importlib.util import decode_source
 from pathlib import Path
 from typing import Any, Final
 
 from sluice_components.draft.infer import infer_project
+from sluice_components.draft.own_inputs import OwnInputs
 from sluice_components.draft.project import Draft
 from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
+from sluice_components.own_code.call import write_files
 from sluice_components.project.avro_schemas import list_schema_files
 from sluice_components.project.config import Project
 from sluice_components.project.load import build_project
+from sluice_components.project.own_code import find_own_code
 from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import Document, parse_document, read_text
@@ -47,6 +51,7 @@ def infer_text(
     is_frame: bool,
     objective: StatedObjective | None = None,
     previous_classes: tuple[str, ...] = (),
+    own: OwnInputs | None = None,
 ) -> Draft:
     """Infer the project file for a table, whose path is absolute, a URL or relative to `base`.
 
@@ -56,7 +61,7 @@ def infer_text(
     """
     require_name(name)
     if is_frame:
-        return _infer_from_frame(name, path, base, target, objective, previous_classes)
+        return _infer_from_frame(name, path, base, target, objective, previous_classes, own)
     is_relative = "://" not in path and not Path(path).is_absolute()
     source = parse_source({"path": str(base / path) if is_relative else path}, base)
     if source.path.startswith(".."):  # so that a saved project works in any folder
@@ -69,6 +74,7 @@ def infer_text(
         keep_classes=True,
         previous_classes=previous_classes,
         objective=objective,
+        own=own,
     )
 
 
@@ -80,6 +86,7 @@ def _infer_from_frame(
     target: str,
     objective: StatedObjective | None,
     previous: tuple[str, ...],
+    own: OwnInputs | None,
 ) -> Draft:
     """The path identifies the content, so a changed parameter does not profile the table again."""
     source = parse_source({"path": str(base / path)}, base)
@@ -91,6 +98,7 @@ def _infer_from_frame(
         keep_classes=True,
         previous_classes=previous,
         objective=objective,
+        own=own,
     )
 
 
@@ -127,12 +135,12 @@ def prepare_project(
         merged = {**stated, **params} if isinstance(stated, dict) else stated
         changes["estimator"] = estimator | {"parameters": merged}
     if changes:
-        draft = replace(draft, text=_change_sections(draft.text, document, changes), file="")
+        draft = replace(draft, text=change_sections(draft.text, document, changes), file="")
     project = build_project(parse_draft(draft), base)
     return PreparedProject(project=project, text=draft.text, findings=draft.findings)
 
 
-def _change_sections(text: str, document: Document, changes: Mapping[str, Any]) -> str:
+def change_sections(text: str, document: Document, changes: Mapping[str, Any]) -> str:
     """Replace top-level keys, and keep the comments of the others if the layout allows it."""
     wanted = {
         key: value
@@ -189,6 +197,12 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
     is_there = base.resolve() == folder.resolve()
     copies = {} if is_there else _list_copies(project, inlined, base, folder)
     taken = [to for to, source in copies.items() if to.exists() and not cmp(source, to, False)]  # noqa: FBT003 - compares the content
+    code = {folder / p: one for _, own in find_own_code(project) for p, one in own.files.items()}
+    taken += [
+        to for to, one in code.items() if to.exists() and decode_source(to.read_bytes()) != one
+    ]
+    if own := project.estimator.function:
+        text = _name_function(text, document, own.function)
     if file.exists() and file.read_bytes() != text.encode():
         taken.append(file)
     if taken:
@@ -201,9 +215,21 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
     for to, source in copies.items():
         to.parent.mkdir(parents=True, exist_ok=True)
         Path(shutil.copyfile(source, to.with_name(f".{to.name}.partial"))).replace(to)
+    write_files({str(to): one for to, one in code.items() if not to.exists()}, Path())
     if not file.exists():
         write_project_file(file, text)
     return file
+
+
+def _name_function(text: str, document: Document, name: str) -> str:
+    """Replace the source code that `sluice.train` has put into a project by the function's name."""
+    section = document.values["estimator"]
+    if isinstance(section["function"], dict) and section["function"].keys() == {
+        "function",
+        "files",
+    }:
+        return change_sections(text, document, {"estimator": section | {"function": name}})
+    return text
 
 
 def _list_copies(
