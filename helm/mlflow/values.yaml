@@ -114,6 +114,9 @@ artifacts:
     accessKey: accesskey
     # Key in the Secret that contains the secret access key.
     secretKey: secretkey
+  # Secret, with the same keys, of a user who cannot write packages. If it is set, MLflow uses it,
+  # and only the write-once publisher uses `credentials`.
+  restrictedSecret: ''
 # ServiceAccount of the Pods. It has no permissions.
 serviceAccount:
   # Create the ServiceAccount. If false, the one in `name` must exist.
@@ -136,6 +139,20 @@ resources:
     cpu: '2'
     # Memory, in bytes.
     memory: 1536Mi
+# Resources of the publisher in each replica.
+publisherResources:
+  # Resource requests.
+  requests:
+    # CPU, in cores.
+    cpu: 10m
+    # Memory, in bytes.
+    memory: 64Mi
+  # Resource limits.
+  limits:
+    # CPU, in cores.
+    cpu: '1'
+    # Memory, in bytes.
+    memory: 256Mi
 # PodDisruptionBudget, which limits evictions during node drains.
 disruptionBudget:
   # Create a PodDisruptionBudget if there is more than one replica.

@@ -63,7 +63,8 @@ image:
   # Image pull policy.
   pullPolicy: IfNotPresent
 # Secret with the credentials of the administrator. If it has no name, credentials are generated
-# once and kept. The Secrets `NAME-reader` and `NAME-artifacts` add restricted users.
+# once and kept. The Secrets `NAME-reader`, `NAME-artifacts` and `NAME-training` add restricted
+# users.
 credentials:
   # Name of the Secret.
   name: ''
@@ -73,7 +74,7 @@ credentials:
   secretKey: secretkey
 # The only buckets that the user in the Secret `NAME-artifacts` can access.
 artifactBuckets: [mlpipeline]
-# Name of an additional Secret that gives pipeline steps the generated credentials, as
+# Name of an additional Secret that gives pipeline steps the generated user of `NAME-training`, as
 # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created.
 pipelineSecret: ''
 # Region for clients to specify. SeaweedFS ignores it.

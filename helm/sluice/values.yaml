@@ -55,7 +55,7 @@ postgresql:
 object-store:
   # Install this chart. Only the umbrella chart reads this value.
   enabled: true
-  # Name of an additional Secret that gives pipeline steps the generated credentials, as
+  # Name of an additional Secret that gives pipeline steps the generated user of `NAME-training`, as
   # `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created.
   pipelineSecret: sluice-pipeline
 # The ledger.
@@ -94,6 +94,9 @@ mlflow:
     credentials:
       # Name of the Secret.
       name: '{{ .Release.Name }}-object-store'
+    # Secret, with the same keys, of a user who cannot write packages. If it is set, MLflow uses it,
+    # and only the write-once publisher uses `credentials`.
+    restrictedSecret: '{{ if eq (tpl .Values.artifacts.credentials.name .) (print .Release.Name "-object-store") }}{{ .Release.Name }}-object-store-training{{ end }}'
 # Prometheus. Set `server: false` to install only the rules.
 prometheus:
   # Install this chart. Only the umbrella chart reads this value.

@@ -136,7 +136,7 @@ def test_with_every_secret_supplied_none_is_created_and_no_other_is_read() -> No
     launcher = yaml.safe_load(named(objects, "ConfigMap", "kfp-launcher")["data"]["providers"])
     made = [one for one in objects if one["kind"] != "CustomResourceDefinition"]
     read = set(secrets_read([*made, launcher]))
-    read -= {"given-keys-reader", "given-keys-artifacts"}  # optional users of the object store
+    read -= {f"given-keys-{user}" for user in ("reader", "artifacts", "training")}  # optional
     assert read == {name for text in GIVEN for name in re.findall(r"given-[a-z]+", text)}
 
 
@@ -159,7 +159,7 @@ def test_pipeline_steps_find_keys_and_addresses_where_they_expect_them() -> None
     assert set(keys) == {key for step in REGISTRY_STEPS for key in secret_keys(step)} - {
         *MLFLOW_SECRETS
     }
-    store = named(objects, "Secret", "sluice-object-store")["data"]
+    store = named(objects, "Secret", "sluice-object-store-training")["data"]
     assert (keys["AWS_ACCESS_KEY_ID"], keys["AWS_SECRET_ACCESS_KEY"]) == (
         store["accesskey"],
         store["secretkey"],

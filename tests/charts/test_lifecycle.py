@@ -175,7 +175,8 @@ def test_passwords_are_generated_once_and_kept_by_an_upgrade(story: Story) -> No
     assert len(installed) >= 5
     for name, before in installed.items():
         changed = {key for key in before if upgraded[name][key] != before[key]}
-        assert changed <= {"tokens.json"} or name == "sluice-object-store-rclone", name
+        copies = {"sluice-object-store-rclone", "sluice-pipeline"}  # now of restricted users
+        assert changed <= {"tokens.json"} or name in copies, name
     holders, more_holders = (
         json.loads(b64decode(one["sluice-ledger"]["tokens.json"]))["tokens"]
         for one in (installed, upgraded)
@@ -190,9 +191,10 @@ def test_passwords_are_generated_once_and_kept_by_an_upgrade(story: Story) -> No
         assert before == after
     assert "monitor-token" in upgraded["sluice-ledger"]
     more = set(upgraded) - set(installed)
-    restricted = {"sluice-object-store-reader", "sluice-object-store-artifacts"}
+    restricted = {f"sluice-object-store-{user}" for user in ("reader", "artifacts", "training")}
     assert more == ADDED_SECRETS.get(story.scenario.commit, set()) | (restricted - set(installed))
-    keys, reader = installed["sluice-object-store"].values(), upgraded["sluice-object-store-reader"]
+    keys = upgraded["sluice-object-store-training"].values()
+    reader = upgraded["sluice-object-store-reader"]
     assert set(reader.values()) < set(upgraded["sluice-object-store-rclone"].values())
     assert sorted(upgraded["sluice-pipeline"].values()) == sorted(keys)
 

@@ -8,13 +8,18 @@ accepts no objects.
 
 import os
 import shutil
+import socket
 import subprocess
+import sys
 from contextlib import closing, suppress
 
 import boto3
 import httpx
 import pytest
 from botocore.exceptions import ClientError
+from sluice_components.errors import RegistrationError, RegistryUnavailableError
+from sluice_components.register.publish import PUBLISHER_URL, store_package
+from sluice_components.registry import connect
 from sluice_core.local.process import Process
 from support.charts.helm import CHARTS, alone, containers, named, profile, rendered
 from support.eventually import eventually
@@ -26,6 +31,7 @@ BUCKETS = 5
 OF_THE_FILE_SYSTEM = 0.05
 """The share of a disk that is reserved for root."""
 MAX_VOLUME_BYTES = 32 << 30
+EXPIRY = {"LifecycleConfiguration": {"Rules": [{"Status": "Enabled", "Expiration": {"Days": 1}}]}}
 UNITS = {"Gi": 1024, "Mi": 1}
 
 
@@ -55,15 +61,16 @@ def test_a_vacuum_compacts_exactly_the_volumes_with_a_deleted_byte() -> None:
     store = named(rendered(alone("object-store")), "StatefulSet", "sluice-object-store")
     (weed,) = containers(store["spec"]["template"]["spec"])[-1:]
     options = dict(one.partition("=")[::2] for one in weed["args"])
+    assert options["-s3.iam"] == "false"  # as in the fixture below
     assert 0 < float(options.get("-master.garbageThreshold", 0.3)) <= 1 / MAX_VOLUME_BYTES
 
 
-@pytest.fixture
-def clients(tmp_path):
+@pytest.fixture(scope="module")
+def clients(tmp_path_factory):
     """Provide a client for each user of a real SeaweedFS, which has the chart's user list."""
     if not (weed := os.environ.get("WEED") or shutil.which("weed")):
         pytest.skip("set WEED to the program of SeaweedFS, which conda-forge has")
-    users = ("AWS", "READER", "ARTIFACTS")
+    users, tmp_path = ("AWS", "READER", "ARTIFACTS", "TRAINING"), tmp_path_factory.mktemp("weed")
     keys = {f"{one}_{key}": one for one in users for key in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")}
     script, listed = CHARTS / "object-store" / "files" / "users.sh", tmp_path / "users.json"
     variables = os.environ | keys | {"ARTIFACT_BUCKETS": "mlpipeline other"}
@@ -72,7 +79,7 @@ def clients(tmp_path):
     names = [f"-{part}.port{kind}" for part in parts for kind in ("", ".grpc")]
     ports = free_ports(len(names))
     options = "-ip=127.0.0.1 -ip.bind=127.0.0.1 -s3.port.iceberg=0 -master.telemetry=false"
-    options += " -master.volumeSizeLimitMB=16 -volume.max=64 -filer -s3"
+    options += " -master.volumeSizeLimitMB=16 -volume.max=64 -filer -s3 -s3.iam=false"
     command = [weed, "server", f"-dir={tmp_path}", f"-s3.config={listed}", *options.split()]
     command += (f"{name}={port}" for name, port in zip(names, ports, strict=True))
     url = f"http://127.0.0.1:{ports[0]}"
@@ -91,7 +98,7 @@ def clients(tmp_path):
 
 
 def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None:
-    admin, reader, step = clients
+    admin, reader, step, training = clients
     package = {"Bucket": "mlflow", "Key": "artifacts/1/run/artifacts/package/model"}
     output = {"Bucket": "mlpipeline", "Key": "v2/artifacts/model"}
     for one in (package, output):
@@ -100,6 +107,8 @@ def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None
     step.head_bucket(Bucket="mlpipeline")
     step.put_object(**output, Body=b"other")
     assert step.get_object(**output)["Body"].read() == b"other"
+    training.put_object(Bucket="mlflow", Key="sources/rows.csv", Body=b"a")
+    assert training.get_object(**package)["Body"].read() == b"judged"
     assert step.list_objects_v2(Bucket="mlpipeline")["KeyCount"] == 1
 
     refused = {
@@ -108,15 +117,80 @@ def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None
         "create_multipart_upload": package,
         "delete_object": package,
         "delete_bucket": {"Bucket": "mlflow"},
+        "put_bucket_policy": {"Bucket": "mlflow", "Policy": "{}"},
+        "put_bucket_lifecycle_configuration": {"Bucket": "mlflow", **EXPIRY},
     }
-    for client in (reader, step):
+    for client in (reader, step, training):
         for operation, arguments in refused.items():
             with pytest.raises(ClientError, match="AccessDenied"):
                 getattr(client, operation)(**arguments)
         with suppress(ClientError):  # or it lists the refusal for each key
             client.delete_objects(Bucket="mlflow", Delete={"Objects": [{"Key": package["Key"]}]})
+    for alias in ("//package/", "/./package/", "/other/../package/", "\\package/"):
+        with suppress(ClientError):
+            key = package["Key"].replace("/package/", alias)
+            training.put_object(Bucket="mlflow", Key=key, Body=b"other")
+    form = training.generate_presigned_post(**package)
+    httpx.post(form["url"], data=form["fields"], files={"file": b"other"}, trust_env=False)
+    for folder in ("artifacts/1/run/artifacts/package", "artifacts/1/run/", "artifacts/1"):
+        with suppress(ClientError):
+            training.delete_object(Bucket="mlflow", Key=folder)
     with pytest.raises(ClientError, match="AccessDenied"):
         step.get_object(**package)
-    assert reader.list_objects_v2(Bucket="mlflow", Prefix="artifacts/")["KeyCount"] == 1
+    assert reader.list_objects_v2(Bucket="mlflow", Prefix="artifacts/1/")["KeyCount"] == 1
     assert reader.head_object(**package)["ContentLength"] == len(b"judged")
     assert reader.get_object(**package)["Body"].read() == b"judged"
+
+
+@pytest.fixture
+def publisher(clients, tmp_path, monkeypatch):
+    """Start the chart's publisher, and give this process the variables of a training Pod."""
+    url, (port,) = clients[0].meta.endpoint_url, free_ports(1)
+    for name in ("AWS_ENDPOINT_URL", "MLFLOW_S3_ENDPOINT_URL"):
+        monkeypatch.setenv(name, url)
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "us-east-1")
+    monkeypatch.setenv(PUBLISHER_URL, f"http://127.0.0.1:{port}")
+    keys = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
+    for name in keys:
+        monkeypatch.setenv(name, "TRAINING")
+    script = CHARTS / "mlflow" / "files" / "publisher.py"
+    command = ["/usr/bin/env", *(f"{name}=AWS" for name in keys), sys.executable, str(script)]
+
+    def is_up():
+        with suppress(ConnectionError), socket.create_connection(("127.0.0.1", port)):
+            return True
+
+    with closing(Process([*command, "127.0.0.1", str(port)], tmp_path / "log")) as process:
+        eventually(is_up, within=60)
+        yield process
+
+
+def test_training_stores_a_package_once_and_cannot_replace_it(clients, publisher, tmp_path) -> None:
+    training, folder = clients[-1], tmp_path / "package"
+    clients[0].create_bucket(Bucket="own")
+    training.head_bucket(Bucket="own")
+    (folder / "model").mkdir(parents=True)
+    files = {"manifest.json": b"judged", "model/large one": os.urandom(9 << 20)}  # in two parts
+    for name, content in files.items():
+        (folder / name).write_bytes(content)
+    client = connect(f"sqlite:///{tmp_path}/mlflow.db")
+    experiment = client.create_experiment("churn", "s3://own/artifacts")
+    run, later = (client.create_run(experiment).info.run_id for _ in range(2))
+
+    def read_files():
+        listed = training.list_objects_v2(Bucket="own")["Contents"]
+        found = {one["Key"]: training.get_object(Bucket="own", Key=one["Key"]) for one in listed}
+        return {f"s3://own/{key}": one["Body"].read() for key, one in found.items()}
+
+    location = store_package(client, run, folder)
+    stored = {f"{location}/{name}": content for name, content in files.items()}
+    assert read_files() == stored
+
+    (folder / "manifest.json").write_bytes(b"other")
+    with pytest.raises(RegistrationError, match="a package exists there"):
+        store_package(client, run, folder)
+    assert stored.items() <= read_files().items()
+
+    publisher.close()
+    with pytest.raises(RegistryUnavailableError, match="container `publisher`"):
+        store_package(client, later, folder)

@@ -96,12 +96,13 @@ class ObjectStoreValues(Chart):
     """Pod scheduling, metadata and user ID."""
     credentials: SecretKeys = SecretKeys()
     """Secret with the credentials of the administrator. If it has no name, credentials are
-    generated once and kept. The Secrets `NAME-reader` and `NAME-artifacts` add restricted users."""
+    generated once and kept. The Secrets `NAME-reader`, `NAME-artifacts` and `NAME-training` add
+    restricted users."""
     artifact_buckets: tuple[Bucket, ...] = ("mlpipeline",)
     """The only buckets that the user in the Secret `NAME-artifacts` can access."""
     pipeline_secret: Name = ""
-    """Name of an additional Secret that gives pipeline steps the generated credentials, as
-    `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created."""
+    """Name of an additional Secret that gives pipeline steps the generated user of `NAME-training`,
+    as `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`. If empty, it is not created."""
     region: str = "us-east-1"
     """Region for clients to specify. SeaweedFS ignores it."""
     buckets: Buckets = Buckets()
@@ -248,6 +249,9 @@ class Artifacts(Part):
     """Path prefix in the bucket."""
     credentials: SecretKeys = SecretKeys()
     """Secret with the object store's credentials. Leave unnamed to use the ServiceAccount's."""
+    restricted_secret: Filled = ""
+    """Secret, with the same keys, of a user who cannot write packages. If it is set, MLflow uses
+    it, and only the write-once publisher uses `credentials`."""
 
 
 class MlflowValues(Chart):
@@ -272,6 +276,8 @@ class MlflowValues(Chart):
     """ServiceAccount of the Pods. It has no permissions."""
     resources: Resources = sized("250m", "640Mi", "2", "1536Mi")
     """Resources of each replica."""
+    publisher_resources: Resources = sized("10m", "64Mi", "1", "256Mi")
+    """Resources of the publisher in each replica."""
     disruption_budget: Disruption = Disruption()
     """PodDisruptionBudget, which limits evictions during node drains."""
     network_policy: UnauthenticatedNetwork = UnauthenticatedNetwork()

@@ -34,6 +34,12 @@ STORE = SecretKeys(name=f"{RELEASE}-object-store")
 READER = SecretKeys(name=f"{RELEASE}-object-store-reader")
 ARTIFACTS = SecretKeys(name=f"{RELEASE}-object-store-artifacts")
 """Model servers and pipeline steps run a team's code, so these users cannot write packages."""
+TRAINING = (
+    '{{ if eq (tpl .Values.artifacts.credentials.name .) (print .Release.Name "-object-store") }}'
+    + RELEASE
+    + "-object-store-training{{ end }}"
+)
+"""The Secret of the user that training has, if the bundled store generates its Secrets."""
 
 
 class Umbrella(Part):
@@ -74,7 +80,11 @@ class Umbrella(Part):
             host=f"{RELEASE}-postgresql",
             existing_secret=f"{RELEASE}-postgresql-mlflow",
         ),
-        artifacts=Artifacts(endpoint=f"http://{RELEASE}-object-store:8333", credentials=STORE),
+        artifacts=Artifacts(
+            endpoint=f"http://{RELEASE}-object-store:8333",
+            credentials=STORE,
+            restricted_secret=TRAINING,
+        ),
     )
     """MLflow."""
     prometheus: PrometheusValues = PrometheusValues()

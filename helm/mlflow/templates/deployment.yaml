@@ -1,3 +1,14 @@
+{{- /* mlflow.store (list $ SECRET): the object store's region and credentials, as environment variables. */ -}}
+{{- define "mlflow.store" -}}
+{{- $artifacts := (first .).Values.artifacts -}}
+- {name: AWS_DEFAULT_REGION, value: {{ $artifacts.region }}}
+{{- with last . }}
+- name: AWS_ACCESS_KEY_ID
+  valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $artifacts.credentials.accessKey }}}}
+- name: AWS_SECRET_ACCESS_KEY
+  valueFrom: {secretKeyRef: {name: {{ . }}, key: {{ $artifacts.credentials.secretKey }}}}
+{{- end }}
+{{- end }}
 {{- $bucketProblem := include "sluice.bucketProblem" (list (tpl .Values.artifacts.endpoint .) .Values.artifacts.bucket "mlflow") }}
 {{- include "sluice.reject" (list . (append (include "sluice.databaseProblems" . | fromJsonArray) $bucketProblem)) }}
 {{- $name := include "sluice.fullname" . }}
@@ -19,6 +30,7 @@
 {{- $database := printf "%s&connect_timeout=10&tcp_user_timeout=5000&keepalives_idle=10&keepalives_interval=2&target_session_attrs=read-write" (include "sluice.databaseUrl" .) }}
 {{- $artifacts := printf "s3://%s/%s" .Values.artifacts.bucket .Values.artifacts.path }}
 {{- $password := printf "{secretKeyRef: {name: %s, key: %s}}" (tpl .Values.database.existingSecret .) .Values.database.key }}
+{{- $restricted := tpl .Values.artifacts.restrictedSecret . }}
 {{- $replicated := gt (int .Values.replicas) 1 }}
 apiVersion: apps/v1
 kind: Deployment
@@ -83,16 +95,11 @@ spec:
             - {name: HOME, value: /tmp}
             - {name: MLFLOW_DISABLE_TELEMETRY, value: "true"}
             - {name: PGPASSWORD, valueFrom: {{ $password }}}
-            - {name: AWS_DEFAULT_REGION, value: {{ .Values.artifacts.region }}}
+            {{- /* MLflow lets any client upload into any run with these credentials. */}}
+            {{- include "mlflow.store" (list . (default (tpl .Values.artifacts.credentials.name .) $restricted)) | nindent 12 }}
             {{- with .Values.artifacts.endpoint }}
             - {name: MLFLOW_S3_ENDPOINT_URL, value: {{ tpl . $ | quote }}}
             {{- end }}
-            {{- with .Values.artifacts.credentials }}{{- if .name }}
-            - name: AWS_ACCESS_KEY_ID
-              valueFrom: {secretKeyRef: {name: {{ tpl .name $ }}, key: {{ .accessKey }}}}
-            - name: AWS_SECRET_ACCESS_KEY
-              valueFrom: {secretKeyRef: {name: {{ tpl .name $ }}, key: {{ .secretKey }}}}
-            {{- end }}{{- end }}
           ports:
             - {name: http, containerPort: 5000}
           {{- if $replicated }}
@@ -117,6 +124,24 @@ spec:
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             {{- include "sluice.databaseCaMount" . | nindent 12 }}
+        {{- if $restricted }}
+        - name: publisher
+          image: {{ include "sluice.image" (list . .Values.image) }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [python, -c, {{ .Files.Get "files/publisher.py" | quote }}]
+          args: [{{ ternary "::" "0.0.0.0" (not (not (.Values.global).ipv6)) | quote }}, "5001"]
+          env:
+            {{- include "mlflow.store" (list . (tpl .Values.artifacts.credentials.name .)) | nindent 12 }}
+            {{- with .Values.artifacts.endpoint }}
+            - {name: AWS_ENDPOINT_URL, value: {{ tpl . $ | quote }}}
+            {{- end }}
+          ports:
+            - {name: publisher, containerPort: 5001}
+          livenessProbe: {tcpSocket: {port: publisher}, periodSeconds: 30, failureThreshold: 10}
+          readinessProbe: {tcpSocket: {port: publisher}, periodSeconds: 5}
+          resources: {{- toYaml .Values.publisherResources | nindent 12 }}
+          securityContext: {{- include "sluice.containerSecurity" . | nindent 12 }}
+        {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}

@@ -23,10 +23,19 @@ quote() { # Print the named environment variable as a JSON string.
     }'
 }
 
-user() { # Print a user, given its name, the prefix of its variables and its actions.
-    printf '{"name": "%s", "credentials": [{"accessKey": %s, "secretKey": %s}], "actions": [%s]}' \
-        "$1" "$(quote "$2_ACCESS_KEY_ID")" "$(quote "$2_SECRET_ACCESS_KEY")" "$3"
+user() { # Print a user, given its name, the prefix of its variables, and its actions or its policyNames.
+    printf '{"name": "%s", "credentials": [{"accessKey": %s, "secretKey": %s}], "%s": [%s]}' \
+        "$1" "$(quote "$2_ACCESS_KEY_ID")" "$(quote "$2_SECRET_ACCESS_KEY")" "${4:-actions}" "$3"
 }
+
+# Training reads and writes objects. It can change neither a package nor a bucket's rules, such as its lifecycle.
+WRITES='"s3:PutObject", "s3:DeleteObject", "s3:PutObjectTagging", "s3:CreateMultipartUpload", "s3:UploadPart",
+    "s3:UploadPartCopy", "s3:CompleteMultipartUpload", "s3:AbortMultipartUpload"'
+export TRAINING_POLICY='{"Version": "2012-10-17", "Statement": [
+    {"Effect": "Allow", "Action": ["s3:Get*", "s3:List*"], "Resource": ["arn:aws:s3:::*"]},
+    {"Effect": "Allow", "Action": ['"$WRITES"'], "Resource": ["arn:aws:s3:::*/*"]},
+    {"Effect": "Deny", "Action": ['"$WRITES"'], "Resource": ["arn:aws:s3:::*/artifacts/package/*",
+        "arn:aws:s3:::*/./*", "arn:aws:s3:::*/../*"]}]}'
 
 [ -n "${AWS_ACCESS_KEY_ID:-}" ] || refuse "AWS_ACCESS_KEY_ID is empty: add the access key to the object store's Secret"
 [ -n "${AWS_SECRET_ACCESS_KEY:-}" ] || refuse "AWS_SECRET_ACCESS_KEY is empty: add the secret key to the object store's Secret"
@@ -45,4 +54,7 @@ if [ -n "${ARTIFACTS_ACCESS_KEY_ID:-}" ] && [ -n "${ARTIFACTS_SECRET_ACCESS_KEY:
     done
     users="$users, $(user artifacts ARTIFACTS "$actions")"
 fi
-printf '{"identities": [%s]}\n' "$users" >"$1"
+if [ -n "${TRAINING_ACCESS_KEY_ID:-}" ] && [ -n "${TRAINING_SECRET_ACCESS_KEY:-}" ]; then
+    users="$users, $(user training TRAINING '"training"' policyNames)"
+fi
+printf '{"identities": [%s], "policies": [{"name": "training", "content": %s}]}\n' "$users" "$(quote TRAINING_POLICY)" >"$1"

@@ -1,7 +1,7 @@
 {{- if not .Values.credentials.name }}
 {{- $name := include "sluice.fullname" . }}
 {{- $keys := dict }}
-{{- range $user, $secret := dict "admin" $name "reader" (printf "%s-reader" $name) "artifacts" (printf "%s-artifacts" $name) }}
+{{- range $user, $secret := dict "admin" $name "reader" (printf "%s-reader" $name) "artifacts" (printf "%s-artifacts" $name) "training" (printf "%s-training" $name) }}
 {{- $accessKey := include "sluice.kept" (list $ $secret $.Values.credentials.accessKey 20) }}
 {{- $secretKey := include "sluice.kept" (list $ $secret $.Values.credentials.secretKey 40) }}
 {{- $_ := set $keys $user (list $accessKey $secretKey) }}
@@ -48,7 +48,7 @@ metadata:
     helm.sh/resource-policy: keep
 type: Opaque
 data:
-  AWS_ACCESS_KEY_ID: {{ first $keys.admin }}
-  AWS_SECRET_ACCESS_KEY: {{ last $keys.admin }}
+  AWS_ACCESS_KEY_ID: {{ first $keys.training }}
+  AWS_SECRET_ACCESS_KEY: {{ last $keys.training }}
 {{- end }}
 {{- end }}

@@ -27,7 +27,7 @@ spec:
           env:
             {{- include "object-store.keys" . | nindent 12 }}
             - {name: ARTIFACT_BUCKETS, value: {{ join " " .Values.artifactBuckets | quote }}}
-            {{- range $user := list "reader" "artifacts" }}
+            {{- range $user := list "reader" "artifacts" "training" }}
             {{- $secret := printf "%s-%s" (include "object-store.credentials" $) $user }}
             - name: {{ upper $user }}_ACCESS_KEY_ID
               valueFrom: {secretKeyRef: {name: {{ $secret }}, key: {{ $.Values.credentials.accessKey }}, optional: true}}
@@ -62,6 +62,8 @@ spec:
             - -filer
             - -s3
             - -s3.port=8333
+            # With its IAM service, SeaweedFS 4.18 ignores the policies in the user list, and denies their users everything.
+            - -s3.iam=false
             - -s3.config=/etc/sluice/users/users.json
           env:
             # By default, SeaweedFS reserves seven volumes per bucket, so a small disk would fit only two buckets.

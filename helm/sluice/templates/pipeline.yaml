@@ -22,6 +22,9 @@ data:
   MLFLOW_S3_ENDPOINT_URL: {{ . }}
   AWS_ENDPOINT_URL: {{ . }}
   {{- end }}
+  {{- with .Subcharts.mlflow }}{{- if tpl .Values.artifacts.restrictedSecret . }}
+  SLUICE_PUBLISHER_URL: http://{{ include "sluice.fullname" . }}.{{ $.Release.Namespace }}:5001
+  {{- end }}{{- end }}
   {{- $ledger := tpl .Values.operator.settings.ledger . }}
   {{- if hasPrefix "http" $ledger }}
   SLUICE_LEDGER_URL: {{ $ledger }}

@@ -6,7 +6,7 @@ import os
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 from sluice_package.package import ModelPackage
 
@@ -29,6 +29,7 @@ from sluice_components.register.mlflow_run import (
     name_run,
     open_run,
 )
+from sluice_components.register.publish import store_package
 from sluice_components.register.repair import (
     NoIntactCopyError,
     UnreadableStoreError,
@@ -46,14 +47,11 @@ from sluice_components.registry import (
     version_by_alias,
     version_by_digest,
 )
-from sluice_components.registry_address import refuse_catalog, to_artifact_uri
+from sluice_components.registry_address import refuse_catalog, sqlite_file, to_artifact_uri
 from sluice_components.retry import retry
 from sluice_components.row_use import ROWS_TAG, summarize_rows
 from sluice_components.serving_report import ServingReport
 from sluice_components.step_failure import report_permanent_failure
-
-PACKAGE_FOLDER: Final = "package"
-"""Path of the package within the artifacts of its run."""
 
 log = logging.getLogger(__name__)
 
@@ -215,6 +213,8 @@ def register_plain(
 @report_permanent_failure()
 def champion_reference(tracking_uri: str, name: str) -> str:
     """Return a `Reference` to the champion's package as text, or "" if there is no champion."""
+    if (file := sqlite_file(tracking_uri)) and not file.exists():
+        return ""  # creating a registry takes seconds, and another process is already doing so
     champion = version_by_alias(_connect_with_retry(tracking_uri), name, CHAMPION)
     if champion is None:
         return ""
@@ -247,16 +247,15 @@ def _log_and_register(
         if serving is not None:
             log_serving(client, run, serving)
             require_serving_accepted(serving)
-        client.log_artifacts(run, str(package.folder), PACKAGE_FOLDER)
         return _create_version(client, package, location, run)
 
 
 def _create_version(
     client: Any, package: ModelPackage, location: RegistryLocation, run: str
 ) -> RegisteredVersion:
+    source = store_package(client, run, package.folder)
     if not client.search_registered_models(f"name='{location.name}'", max_results=1):
         client.create_registered_model(location.name)
-    source = f"{client.get_run(run).info.artifact_uri}/{PACKAGE_FOLDER}"
     tags = build_tags(package) | {MODEL_TAG: digest_model(package)}
     if rows := summarize_rows(package.lineage["data"]):
         tags[ROWS_TAG] = rows

@@ -59,6 +59,7 @@ _PART_LABEL: Final = "app.kubernetes.io/name"
 _LEDGER_TOKEN: Final = "SLUICE_LEDGER_TOKEN"  # noqa: S105 - the name of a variable
 _BACKUP_KEYS: Final = ("SLUICE_BACKUP_ACCESS_KEY_ID", "SLUICE_BACKUP_SECRET_ACCESS_KEY")
 _BACKUP_ENDPOINT: Final = "SLUICE_BACKUP_ENDPOINT_URL"
+_PUBLISHER: Final = "SLUICE_PUBLISHER_URL"
 _STORE_KEYS: Final = ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
 _OTHER_STORE_LOGINS: Final = (
     *(f"{name}_FILE" for name in (*_STORE_KEYS, "AWS_SESSION_TOKEN")),
@@ -262,6 +263,19 @@ class ClusterServices:
         if all(key in stored for key in _STORE_KEYS):
             self._set_variables(dict.fromkeys(_OTHER_STORE_LOGINS))
             self._set_variables({key: stored[key] for key in _STORE_KEYS})
+        if publisher := self.addresses.get(_PUBLISHER):
+            with suppress(ClusterError):  # only a registration needs it
+                self._set_variables({_PUBLISHER: self.open_url(publisher)})
+
+    def allow_repairs(self) -> None:
+        """Use the publisher's keys after `open_store`, because no others can change a package."""
+        if _PUBLISHER in self.addresses and _PUBLISHER in os.environ:
+            pod = self._find_workload("mlflow", self.namespace)
+            containers = (one for one in pod.get("containers", ()) if one["name"] == "publisher")
+            for variable in next(containers, {}).get("env", ()):
+                if key := variable.get("valueFrom", {}).get("secretKeyRef"):
+                    stored = self._read_secret(key["name"], "AWS_ENDPOINT_URL and the store's keys")
+                    self._set_variables({variable["name"]: stored.get(key["key"])})
 
     def open_feature_store(self) -> str:
         """Return the URL, with its password, of the online store that the model servers read."""

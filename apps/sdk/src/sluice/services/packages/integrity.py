@@ -69,6 +69,8 @@ def repair_package(
 
     with open_registry(target, workspace, registry) as opened:
         refuse_catalog(opened.uri)
+        if opened.installation:
+            opened.installation.allow_repairs()
         version, places = opened.find_version(model), (*folders, workspace)
         copies = [file.parent for folder in places for file in sorted(folder.rglob(MANIFEST))]
         return repair_version(version, opened.uri, copies)
