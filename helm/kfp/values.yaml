@@ -245,6 +245,13 @@ runner:
   # Allow pipeline steps to read and write ModelDeployments in this namespace, as the `deploy` step
   # requires.
   mayDeploy: true
+  # Install a ValidatingAdmissionPolicy that limits the Pods of runs to the Secrets and the
+  # ServiceAccount of Sluice's steps. It requires `argo`, and permission to create such policies.
+  restrict: true
+  # Further Secrets that any run can use, as `NAME`, or as `NAME/KEY` for one variable.
+  secrets: []
+  # Further ServiceAccounts that any run can use.
+  serviceAccounts: []
 # Annotations of the ServiceAccounts that use the object store, for example to bind them to an IAM
 # role. These are `pipeline-runner`, `ml-pipeline` and `ml-pipeline-ui`.
 serviceAccountAnnotations: {}

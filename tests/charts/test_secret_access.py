@@ -5,8 +5,11 @@ from collections import defaultdict
 from functools import partial
 
 import pytest
+import yaml
 from support.charts.helm import containers, named, pods, profile, rendered
 from support.charts.seldon_server_pod import server_pod
+from support.eventually import eventually
+from support.house import ROOT
 
 ANY = "*"
 TOKEN_FOLDER = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -48,8 +51,11 @@ READERS = {
     "sluice-gateway": {"gateway-config"},
     "sluice-kfp-mysql": {"kfp-mysql/password", "kfp-mysql/root-password"},
     "sluice-ledger": {"ledger-audit/audit-key", "ledger/tokens", "postgresql-ledger/password"},
-    "sluice-mlflow": {"object-store", "postgresql-mlflow/password"},
-    "sluice-object-store": {"object-store", "object-store-artifacts", "object-store-reader"},
+    "sluice-mlflow/mlflow": {"object-store-training", "postgresql-mlflow/password"},
+    "sluice-mlflow/publisher": {"object-store"},
+    "sluice-object-store": {
+        f"object-store{user}" for user in ("", "-artifacts", "-reader", "-training")
+    },
     "sluice-object-store-buckets": {"object-store"},
     "sluice-postgresql": {"postgresql", "postgresql-ledger", "postgresql-mlflow"},
 }
@@ -115,7 +121,7 @@ def list_readable(objects, pod, container):
 
 
 def build_table(objects):
-    """Return the Secrets of each Pod that has any. A model's Pod has a row per container."""
+    """Return the Secrets of each Pod that has any. Models and MLflow have a row per container."""
     table = defaultdict(set)
     for name, pod in pods(objects):
         if name.startswith("ServerConfig"):
@@ -124,7 +130,8 @@ def build_table(objects):
         whole = server_pod(objects, named(objects, "Server", "sluice")) if is_server else pod
         for one in containers(whole):
             row = re.sub(r"-[0-9a-f]{8}$", "", name.partition(" ")[2])
-            row += f"/{one['name']}" if is_server or name.startswith("PodTemplate") else ""
+            is_split = is_server or name.startswith("PodTemplate") or row == "sluice-mlflow"
+            row += f"/{one['name']}" if is_split else ""
             table[row].update(list_readable(objects, whole, one))
     table["every pipeline step"].update(list_granted(objects, "pipeline-runner"))
     shorten = partial(re.sub, r"^sluice-|/(access|secret)key$|-\d+\.json$", "")
@@ -141,3 +148,62 @@ def test_only_seldons_agent_has_the_token_that_reads_every_secret(value):
     assert [row for row in table if row.startswith("sluice/") and ANY in table[row]] == [
         "sluice/agent"
     ]
+
+
+def use_key(secret, key):
+    return {"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}]}
+
+
+def test_a_run_that_a_step_starts_gets_only_the_secrets_of_steps(control_plane, namespace):
+    objects = rendered(profile("kind", 'kfp.runner.secrets=["shop/password"]'), namespace)
+    kinds = ("ValidatingAdmissionPolicy", "ServiceAccount", "Role")
+    applied = [one for one in objects if one["kind"].startswith(kinds)]
+    applied = [one for one in applied if "kfp" in str(one["metadata"].get("labels"))]
+    text = yaml.safe_dump_all(applied)
+    done = control_plane.kubectl("apply", "-f", "-", stdin=text)
+    assert done.returncode == 0, done.stderr
+    argo = control_plane.kubeconfig_for_service_account(namespace, "workflow-controller")
+
+    def submit(container=(), user=argo, **pod):
+        main = {"name": "main", "image": "step", **dict(container)}
+        spec = {"serviceAccountName": "pipeline-runner", "containers": [main], **pod}
+        with control_plane.client(user) as client:
+            url, body = f"/api/v1/namespaces/{namespace}/pods", {"metadata": {"name": "one"}}
+            response = client.post(url, params={"dryRun": "All"}, json=body | {"spec": spec})
+        return "" if response.is_success else response.json()["message"]
+
+    def mount(**source):
+        return submit(volumes=[{"name": "one", **source}])
+
+    admin = use_key("sluice-object-store", "secretkey")
+    eventually(lambda: "kfp.runner.secrets" in submit(admin), within=30)
+    refused = [
+        submit(use_key("sluice-ledger", "operator-token")),
+        submit(use_key("shop", "other")),
+        submit({"envFrom": [{"secretRef": {"name": "sluice-ledger"}}]}),
+        submit(initContainers=[{"name": "first", "image": "step", **admin}]),
+        submit(serviceAccountName="workflow-controller"),
+        submit(hostPID=True),
+        mount(secret={"secretName": "sluice-ledger"}),
+        mount(projected={"sources": [{"secret": {"name": "sluice-ledger"}}]}),
+        mount(hostPath={"path": "/"}),
+        *(
+            mount(persistentVolumeClaim={"claimName": one["metadata"]["name"]})
+            for one in objects
+            if one["kind"] == "PersistentVolumeClaim"
+        ),
+    ]
+    assert [one for one in refused if "a pipeline step cannot" not in one] == []
+
+    *_, platform = yaml.safe_load_all((ROOT / "pipelines/compiled/flights.yaml").read_text())
+    steps = platform["platforms"]["kubernetes"]["deploymentSpec"]["executors"].values()
+    sources = [one for step in steps for one in step.get("secretAsEnv", ())]
+    keys = {(one["secretName"], key["secretKey"]) for one in sources for key in one["keyToEnv"]}
+    accepted = [
+        *(submit(use_key(*one)) for one in {*keys, ("shop", "password")}),
+        mount(secret={"secretName": "sluice-object-store-artifacts"}),
+        mount(persistentVolumeClaim={"claimName": "sluice-data"}),
+        submit(admin, user=None),
+    ]
+    assert set(accepted) == {""}
+    assert control_plane.kubectl("delete", "-f", "-", stdin=text).returncode == 0

@@ -104,6 +104,13 @@ class Runner(Part):
     may_deploy: bool = True
     """Allow pipeline steps to read and write ModelDeployments in this namespace, as the `deploy`
     step requires."""
+    restrict: bool = True
+    """Install a ValidatingAdmissionPolicy that limits the Pods of runs to the Secrets and the
+    ServiceAccount of Sluice's steps. It requires `argo`, and permission to create such policies."""
+    secrets: tuple[str, ...] = ()
+    """Further Secrets that any run can use, as `NAME`, or as `NAME/KEY` for one variable."""
+    service_accounts: tuple[str, ...] = ()
+    """Further ServiceAccounts that any run can use."""
 
 
 class Pipelines(Part):
