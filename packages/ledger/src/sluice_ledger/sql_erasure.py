@@ -83,6 +83,8 @@ class SqlErasure(ABC):
             )
         if dry_run:
             return total
+        with self._begin_subjects() as index:
+            index.key_tombstones()
         named = [one for one in subjects if is_distinctive(one)]
         masked = self._erase_traces(Mentions(named).mask if named else None)
         return replace(total, counts=dict(Counter(total.counts) + masked))

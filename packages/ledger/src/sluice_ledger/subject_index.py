@@ -49,6 +49,7 @@ INSERT INTO erased (request, row_index, day)
 SELECT decode({first}, 'hex'), CAST({second} AS integer), :day FROM {rows} WHERE true
 ON CONFLICT (request, row_index) DO UPDATE SET day = excluded.day WHERE erased.day < excluded.day
 """
+_DELETE_UNKEYED = "DELETE FROM erased WHERE length(request) = 32 RETURNING request, row_index, day"
 _DELETE_HELD = f"""
 DELETE FROM held_outcome
 WHERE request_id = :request AND namespace = :namespace AND :row IN (row_index, {ALL_ROWS})
@@ -169,7 +170,7 @@ class SubjectIndex(ABC):
         """Return the erased rows of those requests that have any."""
         found: dict[str, set[int]] = {}
         if requests and self.has_tombstones:
-            named = {sha256_digest(one): one for one in requests}
+            named = {digest: one for one in requests for digest in self.keys.list_marks(one)}
             for digest, row in self.run(_ERASED, named):
                 found.setdefault(named[digest], set()).add(row)
         return found
@@ -193,7 +194,7 @@ class SubjectIndex(ABC):
         self.run(f"DELETE FROM subject WHERE {_OF_REQUESTS}", whole)
         # A resubmitted review row could be stored forever, so its tombstone never expires.
         for gone, since in ((rows, self.day), (reviewed, date.max)):
-            tombstones = {(sha256_digest(request), row) for request, row in gone}
+            tombstones = {(self.keys.digest(sha256_digest(one)), row) for one, row in gone}
             self.run(_TOMBSTONES, tombstones, day=since.isoformat())
         self.has_tombstones = True
         self._write_waiting(_drop_waiting_pairs(answers, labelled))
@@ -207,6 +208,11 @@ class SubjectIndex(ABC):
             recorded_inputs=self.inputs.erase(rows),
             conflicts=len(self.delete("conflict", rows)),
         )
+
+    def key_tombstones(self) -> None:
+        """Replace the unkeyed tombstones of earlier releases."""
+        for digest, row, day in self.execute(_DELETE_UNKEYED, {}):
+            self.run(_TOMBSTONES, [(self.keys.digest(digest), row)], day=str(day))
 
     def erase_archived(self, keys: Iterable[str]) -> None:
         """Note request IDs or subjects whose files in the archive must be rewritten."""

@@ -14,6 +14,7 @@ from secrets import token_bytes
 
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
+from sluice_ledger.batch import sha256_digest
 from sluice_ledger.erasure import KEY_BYTES, apply_key, name_key
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.snapshot import Execute
@@ -47,6 +48,10 @@ class SubjectKeys:
     def list_digests(self, unkeyed: bytes) -> list[bytes]:
         """Return the digest of a subject under each key."""
         return [apply_key(key, unkeyed) for key in self.available]
+
+    def list_marks(self, request: str) -> list[bytes]:
+        """Return each digest that a request's tombstone can have. Old ones are unkeyed."""
+        return [*self.list_digests(unkeyed := sha256_digest(request)), unkeyed]
 
     def encrypt(self, text: str) -> str:
         """Encrypt a document. Equal texts give equal results, so its version stays the same."""

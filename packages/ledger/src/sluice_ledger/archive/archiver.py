@@ -22,6 +22,7 @@ from sluice_ledger.archive_status import LOST_FILES
 from sluice_ledger.batch import ALL_ROWS, sha256_digest
 from sluice_ledger.errors import StoreError
 from sluice_ledger.subject_index import SubjectIndex
+from sluice_ledger.subject_keys import SubjectKeys
 
 FILE_ROWS: Final = 200_000
 FILE_BYTES: Final = 32 << 20
@@ -183,8 +184,10 @@ class Archiver:
             else:
                 self._clean(name, table, size)
             yield
-        for namespace, rows in restore.find_erased_rows(self._catalog, tombstones).items():
-            self._erase_rows(namespace, rows)
+        if tombstones:
+            found = restore.find_erased_rows(self._catalog, tombstones, self._load_keys())
+            for namespace, rows in found.items():
+                self._erase_rows(namespace, rows)
         for name in later:
             self._clean(name, self._catalog.read(name), sizes[name])
             yield
@@ -202,10 +205,15 @@ class Archiver:
         if all(mask):
             self._catalog.register(name, table, size, lost)
         else:
-            digest = parquet.digest_request
-            stones = {(namespace, digest(one), row) for one in erased for row in erased[one]}
+            keys = self._load_keys()
+            marks = {one: keys.digest(sha256_digest(one)).hex() for one in erased}
+            stones = {(namespace, marks[one], row) for one in erased for row in erased[one]}
             self._catalog.store(name, parquet.add_tombstones(kept, stones), lost)
             self.erased["archived_predictions"] += mask.count(False)
+
+    def _load_keys(self) -> SubjectKeys:
+        with self._begin_subjects() as index:
+            return index.keys
 
     def _erase_listed(self, table: pa.Table, namespace: str) -> None:
         """Erase the requests of listed subjects from the database, which may have their inputs."""
@@ -233,7 +241,8 @@ class Archiver:
         if not (stones := {one for (one,) in self._catalog.select("SELECT request FROM erased")}):
             return {}
         spellings = spell_requests(namespace, table["request_id"].to_pylist())
-        requests = {one for key, one in spellings.items() if sha256_digest(key) in stones}
+        list_marks = self._load_keys().list_marks
+        requests = {one for key, one in spellings.items() if stones.intersection(list_marks(key))}
         with self._begin_subjects() as index:
             keys = index.resolver.resolve_requests(namespace, requests)
             erased = index.find_erased(keys.values())

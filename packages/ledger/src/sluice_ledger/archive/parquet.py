@@ -12,7 +12,6 @@ import pyarrow.parquet as pq
 from pydantic_core import from_json, to_json
 
 from sluice_ledger.archive_keys import hash_keys
-from sluice_ledger.batch import sha256_digest
 from sluice_ledger.errors import StoreError
 
 SCHEMA: Final = pa.schema(
@@ -46,7 +45,7 @@ _REPEATING: Final = [
 _LAST_SECOND: Final = 253_402_214_400.0
 """The last day of the year 9999. A client may send any number as the time."""
 Tombstone = tuple[str, str, int]
-"""The namespace and `digest_request` of an erased request, and its row or `ALL_ROWS`."""
+"""The namespace, the hexadecimal digest of an erased request, and its row or `ALL_ROWS`."""
 
 
 def parse_blocks(blocks: Iterable[Sequence[Any]]) -> pa.Table:
@@ -146,11 +145,6 @@ def with_blocks(table: pa.Table, digests: Iterable[bytes]) -> pa.Table:
 def list_blocks(table: pa.Table) -> list[str]:
     """Return the digests of `with_blocks`, in hexadecimal."""
     return str((table.schema.metadata or {}).get(_BLOCKS, b""), "ascii").split()
-
-
-def digest_request(request: str) -> str:
-    """Return the digest under which a file remembers an erased request."""
-    return sha256_digest(request)[:16].hex()
 
 
 def add_tombstones(table: pa.Table, tombstones: set[Tombstone]) -> pa.Table:

@@ -9,10 +9,12 @@ import pyarrow as pa
 
 from sluice_ledger.archive.catalog import Catalog
 from sluice_ledger.archive.outcomes import spell_requests
-from sluice_ledger.archive.parquet import Tombstone, digest_request, get_first
+from sluice_ledger.archive.parquet import Tombstone, get_first
+from sluice_ledger.erasure import KEYED_BYTES
 from sluice_ledger.namespaces import SEPARATOR
 from sluice_ledger.scopes import strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
+from sluice_ledger.subject_keys import SubjectKeys
 
 _CHECKED_AT_ONCE: Final = 2000
 _UNLINKED: Final = ("held_outcome", "input_request", "served_row", "unsampled")
@@ -23,12 +25,12 @@ SELECT DISTINCT request_id FROM {} WHERE request_id > :last ORDER BY request_id 
 
 
 def find_erased_rows(
-    catalog: Catalog, tombstones: Collection[Tombstone]
+    catalog: Catalog, tombstones: Collection[Tombstone], keys: SubjectKeys
 ) -> dict[str, set[tuple[str, int]]]:
     """Return by namespace the erased requests and rows that may still be in the database."""
-    if not (wanted := {digest for _, digest, _ in tombstones}):
-        return {}
-    digests = ((digest_request(one), one) for one in _list_requests(catalog))
+    wanted = {digest for _, digest, _ in tombstones}
+    marks = ((mark, one) for one in _list_requests(catalog) for mark in keys.list_marks(one))
+    digests = ((mark[:KEYED_BYTES].hex(), one) for mark, one in marks)
     requests = {digest: one for digest, one in digests if digest in wanted}
     found = defaultdict(set)
     for namespace, digest, row in tombstones:
