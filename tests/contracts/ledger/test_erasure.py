@@ -11,6 +11,7 @@ from sluice_ledger.batch import digest_user, sha256_digest
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, StoreError
+from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery, PairLogQuery
 from sluice_ledger.records import Target
@@ -279,3 +280,29 @@ def test_the_report_of_many_subjects_covers_all_their_transactions(ledger):
     report = ledger.erase_subjects(names)
 
     assert (report.found, report.listed, report.counts["predictions"]) == ((0, 22, 44), (30,), 3)
+
+
+def test_no_unkeyed_digest_of_an_erased_request_remains(tmp_path):
+    path, older = tmp_path / "ledger.db", sha256_digest("erased-by-an-older-release")
+    with SqliteLedger(path) as ledger, closing(sqlite3.connect(path)) as database:
+        with database:
+            database.execute("INSERT INTO erased VALUES (?, '9999-12-31', -1)", [older])
+        late = [truth("erased-by-an-older-release"), truth("of-ann")]
+        assert ledger.take_labels(late[:1]).erased == 1
+        visit(ledger, "of-ann", ANN)
+        ledger.erase_subjects([ANN])
+        stored = {one for (one,) in database.execute("SELECT request FROM erased")}
+        assert len(stored) == 2
+        assert {one[:16] for one in stored}.isdisjoint({older[:16], sha256_digest("of-ann")[:16]})
+        assert ledger.take_labels(late).erased == 2
+
+
+def test_a_receipt_shows_that_labels_were_stored(ledger):
+    name, token = "a" * 32, "b" * 32
+    key = DocumentKey(
+        kind=DocumentKind.LABEL_IMPORT, deployment=NO_DEPLOYMENT, name=f"{name}-receipt"
+    )
+    ledger.take_labels([truth("one")], receipt=f"{name}.not-a-token")
+    assert ledger.get_document(key) is None
+    ledger.take_labels([truth("one"), truth("two")], receipt=f"{name}.{token}")
+    assert ledger.get_document(key).body == f"{token} 2"

@@ -47,9 +47,7 @@ def run_import(path: Path, url: str, query: str, submitted: Any) -> None:
 
     class FilteredLedger(SqliteLedger):
         @override
-        def take_labels(
-            self, labels: Iterable[Label], *, answered_only: bool = False
-        ) -> BatchResult:
+        def take_labels(self, labels: Iterable[Label], **_options: object) -> BatchResult:
             every = list(labels)
             submitted.value += len(every)
             kept = [one for one in every if one.request_id[0] == "y"]

@@ -53,6 +53,8 @@ AUDIT_LOG = "/v1/audit/log"
 AUDIT_CHECKPOINT = "/v1/audit/checkpoint"
 ANSWERED_ONLY = "answered_only"
 """Query parameter of `LABELS`. If `true`, labels without a matching prediction are rejected."""
+RECEIPT = "receipt"
+"""Query parameter of `LABELS`. See `RecordBatch.receipt`."""
 NAMESPACE = "namespace"
 """Query parameter of every endpoint for records and counts."""
 

@@ -57,11 +57,16 @@ class DatabaseLedger(NamespacedStore, SignedAuditLog, ClosableLedger):
         """See `Ledger.append_events`."""
         return self._require_all_kept(self.take_events(events))
 
-    def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
+    def take_labels(
+        self, labels: Iterable[Label], *, answered_only: bool = False, receipt: str = ""
+    ) -> BatchResult:
         """See `Ledger.take_labels`."""
         fit, refusals = validate_records(labels)
         batch = RecordBatch(
-            labels=tuple(fit), subjects=find_subjects(fit), answered_only=answered_only
+            labels=tuple(fit),
+            subjects=find_subjects(fit),
+            answered_only=answered_only,
+            receipt=receipt,
         )
         return self._append_one(batch, refusals)
 

@@ -40,6 +40,9 @@ class RecordBatch:
     subjects: tuple[RequestSubject, ...] = ()
     answered_only: bool = False
     """Whether to reject labels that have no matching prediction yet."""
+    receipt: str = ""
+    """`NAME.TOKEN`, each of 32 hexadecimal digits. The commit sets the label import's document
+    `NAME-receipt` to `TOKEN COUNT`, so that a sender who gets no response can look it up."""
     namespace: str = ""
 
     @property

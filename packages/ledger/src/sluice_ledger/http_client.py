@@ -16,7 +16,7 @@ from functools import cache
 from itertools import repeat
 from pathlib import Path
 from typing import Any, NamedTuple, Self, TypeVar, cast
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, urlencode
 
 import httpx
 from pydantic import TypeAdapter, ValidationError
@@ -209,10 +209,13 @@ class HttpLedger(HttpMonitoring, HttpAuditLog, HttpErasure, ClosableLedger):
         """See `Ledger.append_events`."""
         return self._require_all_kept(api_types.EVENTS, self._submit(api_types.EVENTS, events))
 
-    def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
+    def take_labels(
+        self, labels: Iterable[Label], *, answered_only: bool = False, receipt: str = ""
+    ) -> BatchResult:
         """See `Ledger.take_labels`."""
-        query = f"?{api_types.ANSWERED_ONLY}=true" if answered_only else ""
-        return self._submit(f"{api_types.LABELS}{query}", labels).result
+        given = {api_types.ANSWERED_ONLY: "true" * answered_only, api_types.RECEIPT: receipt}
+        query = urlencode({name: value for name, value in given.items() if value})
+        return self._submit(f"{api_types.LABELS}?{query}".rstrip("?"), labels).result
 
     def take_events(self, events: Iterable[KpiEvent]) -> BatchResult:
         """See `Ledger.take_events`."""

@@ -69,12 +69,15 @@ class Ledger(MonitoringStore, ServedRowStore, InputStore, AuditLog, ErasureStore
         """
         ...
 
-    def take_labels(self, labels: Iterable[Label], *, answered_only: bool = False) -> BatchResult:
+    def take_labels(
+        self, labels: Iterable[Label], *, answered_only: bool = False, receipt: str = ""
+    ) -> BatchResult:
         """Store labels like `append_labels`, but report rejections in the result.
 
         Args:
             labels: The ground truth.
             answered_only: Whether to reject labels that have no matching prediction yet.
+            receipt: See `RecordBatch.receipt`.
 
         Raises:
             StoreError: Nothing was stored. A retry may help.

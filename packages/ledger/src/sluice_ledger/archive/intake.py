@@ -1,5 +1,6 @@
 """Queues a commit's predictions for the archive, and selects the sample for the database."""
 
+import re
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -18,6 +19,9 @@ from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
 from sluice_ledger.columns import Columns, PredictionColumns, to_columns
 from sluice_ledger.label_health import count_arrivals
+from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
+from sluice_ledger.namespaces import qualify
+from sluice_ledger.own_documents import PUT_DOCUMENT
 from sluice_ledger.records import SHARED, Prediction
 from sluice_ledger.sampling import PROBE_RATE, select_sample
 from sluice_ledger.scopes import UNASSIGNED, covers, strip_namespace
@@ -36,6 +40,8 @@ VALUES (:digest, :namespace, :deployment, :revision, :now, :count, :sampled, :se
 ON CONFLICT DO NOTHING RETURNING sequence
 """
 
+_RECEIPT = re.compile(r"([0-9a-f]{32})\.([0-9a-f]{32})")
+
 
 class Intake:
     """The archive's part of one commit. Without a policy, it changes nothing."""
@@ -48,6 +54,8 @@ class Intake:
 
     def select(self, batches: Sequence[RecordBatch]) -> Sequence[RecordBatch]:
         """Return the batches for the database, after those of any released labels and events."""
+        for batch in batches:
+            self._write_receipt(batch)
         if (policy := self._policy) is None:
             return batches
         index = self._index
@@ -102,6 +110,13 @@ class Intake:
         if not self._selections:
             return results
         return tuple(map(Selection.report, self._selections, results[-len(self._selections) :]))
+
+    def _write_receipt(self, batch: RecordBatch) -> None:
+        if batch.labels and (found := _RECEIPT.fullmatch(batch.receipt)):
+            owner, name = qualify(batch.namespace, NO_DEPLOYMENT), f"{found[1]}-receipt"
+            key = DocumentKey(kind=DocumentKind.LABEL_IMPORT, deployment=owner, name=name)
+            values = {"body": f"{found[2]} {len(batch.labels)}", "now": self._now}
+            self._index.execute(PUT_DOCUMENT, key.to_dict() | values)
 
     def _covers_sampled(self, scope: str) -> bool:
         if self._policy is None:

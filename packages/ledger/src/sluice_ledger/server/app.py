@@ -107,7 +107,10 @@ def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) ->
             else:
                 parsed = await asyncio.to_thread(parse_body, record_type, media, body)
             answered_only = request.query_params.get(api_types.ANSWERED_ONLY) == "true"
-            batch = replace(parsed.batch, answered_only=answered_only, namespace=namespace)
+            receipt = request.query_params.get(api_types.RECEIPT, "")
+            batch = replace(
+                parsed.batch, answered_only=answered_only, receipt=receipt, namespace=namespace
+            )
             result = await asyncio.wrap_future(service.committer.submit(batch))
         refused = parsed.all_refused(result.refused)
         for fate in ("new", "known", "contradicting", "erased", "corrected"):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
@@ -13,7 +14,6 @@ from sluice_ledger import api_types
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import LedgerError, RefusedError
 from sluice_ledger.monitoring import (
-    IMPORT_FAILURES,
     DocumentKey,
     DocumentKind,
     ReviewRow,
@@ -239,8 +239,9 @@ def _add_documents(app: FastAPI, service: Service) -> None:
         query = request.query_params
         asked = request.method, query.get("kind", "")
         scopes = DOCUMENT_SCOPES.get(asked, (Scope.MONITOR,))
-        if asked[1] == DocumentKind.LABEL_IMPORT and query.get("name") != IMPORT_FAILURES:
-            scopes = (Scope.LABEL,)  # see `DocumentKey.is_private`
+        with suppress(ValueError):  # the route rejects an unknown kind, after the authentication
+            if _parse_key(DocumentKind(asked[1]), "", query.get("name", "")).is_private:
+                scopes = (Scope.LABEL,)
         await require_scope(service, *scopes)(request)
 
     @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
