@@ -49,7 +49,8 @@ esac
 [ "$kubeflow" = true ] || [ "$kubeflow" = false ] || fail "KUBEFLOW is '$kubeflow'; set it to true or false"
 needed=2700 # in MiB: the requests of all Pods, including those of kind and one model
 [ "$kubeflow" = false ] || needed=$((needed + 1350))
-[ "$BACKEND" != SeldonV2 ] || needed=$((needed + 2250))
+# With `isolation: Auto`, a promoted model and the next candidate each have a Server of their own.
+[ "$BACKEND" != SeldonV2 ] || needed=$((needed + 2250 + 2 * 640))
 bytes=$(docker info --format '{{.MemTotal}}')
 [ -z "$bytes" ] || [ $((bytes >> 20)) -ge $needed ] ||
     fail "Docker has $((bytes >> 20)) MiB of memory, but the Pods request $needed; give it 8 GiB, or 4 GiB with 'make kind-up KUBEFLOW=false BACKEND=Kubernetes'"
