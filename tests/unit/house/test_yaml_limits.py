@@ -8,6 +8,8 @@ from sluice_components.project.load import load_project
 from sluice_core.api.load import load_documents
 from sluice_core.errors import SpecError
 from sluice_core.yaml_loader import YamlLimitError
+from sluice_kube.errors import LoginError
+from sluice_kube.login import login
 from sluice_pipelines.settings import ClusterSettings, Deployment, load_settings, read_manifest
 
 TEXTS = {
@@ -41,3 +43,10 @@ def test_a_file_with_excessive_alias_expansion_is_rejected_with_its_line(
         cause = cause.__cause__ or cause.__context__
     assert cause.code == code
     assert "\n" not in str(error.value)
+
+
+def test_a_kubeconfig_with_a_repeated_key_is_rejected_with_its_lines(tmp_path) -> None:
+    file = tmp_path / "config"
+    file.write_text("current-context: staging\nusers: []\ncurrent-context: production\n")
+    with pytest.raises(LoginError, match=r"(?s)'current-context' .* line 1.*line 3"):
+        login(file)

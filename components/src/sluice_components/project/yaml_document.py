@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from sluice_core.yaml_loader import YamlLimitError, check_yaml_limits, find_repeated_keys
+from sluice_core.yaml_loader import YamlLimitError, check_yaml_limits
+from sluice_kube.yaml_keys import find_repeated_keys
 
 from sluice_components.errors import ProjectError
 from sluice_components.problem import FilePosition, KeyPath, Problem, format_path

@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 from sluice_base.text import Phrase, Text
+from sluice_core.yaml_loader import load_yaml
 from sluice_package.errors import PackageError
 from sluice_package.layout import CARD, METRICS, MODEL, PROFILE
 from sluice_package.package import ModelPackage
@@ -94,7 +95,13 @@ def read_evaluation(package: ModelPackage) -> Evaluation:
 
 def require_signature(package: ModelPackage) -> None:
     """Require a signature, without which MLflow and its servers do not validate inputs."""
-    described: dict[str, Any] = yaml.safe_load(package.read(MODEL)) or {}
+    try:
+        described: dict[str, Any] = load_yaml(package.read(MODEL).decode()) or {}
+    except (yaml.YAMLError, UnicodeDecodeError) as error:
+        raise RegistrationError(
+            f"{package.folder}: not registered: {MODEL}: {' '.join(str(error).split())}",
+            code="InvalidYaml",
+        ) from error
     signature = described.get("signature") or {}
     if not (signature.get("inputs") and signature.get("outputs")):
         raise RegistrationError(

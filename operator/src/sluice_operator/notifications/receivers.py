@@ -14,7 +14,8 @@ from pydantic import Field, SecretStr, ValidationError, model_validator
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Name
 from sluice_core.errors import SpecError
-from sluice_core.yaml_loader import RepeatedKeyError, load_yaml
+from sluice_core.yaml_loader import load_yaml
+from sluice_kube.yaml_keys import RepeatedKeyError
 
 from sluice_operator.notifications.events import EventType
 

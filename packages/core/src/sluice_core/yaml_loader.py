@@ -4,16 +4,14 @@ A few lines of YAML can expand to more values than fit in memory (nested aliases
 value, or to a tree too deep to traverse. The limits are checked before any value is constructed.
 """
 
-from collections import defaultdict
-from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
 import yaml
+from sluice_kube.yaml_keys import construct_documents
 
 MAX_DEPTH: Final = 100
 """Maximum nesting depth of lists and mappings."""
-_MERGE_KEY: Final = "<<"
 _Loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
@@ -40,16 +38,6 @@ class YamlLimitError(yaml.YAMLError):
         self.code = code
 
 
-class RepeatedKeyError(yaml.MarkedYAMLError):
-    """A mapping has a key more than once, and PyYAML would keep only its last value."""
-
-    def __init__(self, first: yaml.Node, second: yaml.Node) -> None:
-        self.advice = f"is already set on line {first.start_mark.line + 1}; keep only one"
-        super().__init__(
-            problem=f"the key {first.value!r} {self.advice}", problem_mark=second.start_mark
-        )
-
-
 def load_yaml(text: str) -> Any:
     """Return the only document in the text, or None if it is empty.
 
@@ -70,33 +58,9 @@ def load_yaml_documents(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> tup
     """
     check_yaml_limits(text, limits)
     try:
-        return tuple(_construct_documents(text))
+        return tuple(construct_documents(_Loader(text)))
     except (ValueError, OverflowError) as error:  # invalid dates and numbers
         raise YamlLimitError(f"invalid value: {error}", code="InvalidYamlValue") from error
-
-
-def _construct_documents(text: str) -> Iterator[Any]:
-    loader = _Loader(text)
-    while loader.check_node():
-        for _, (first, second, *_) in find_repeated_keys(root := loader.get_node()):
-            raise RepeatedKeyError(first, second)
-        yield loader.construct_document(root)
-
-
-def find_repeated_keys(
-    node: yaml.Node, path: tuple[str | int, ...] = ()
-) -> Iterator[tuple[tuple[str | int, ...], list[yaml.Node]]]:
-    """Yield the path and the nodes of each repeated key. Constructing a value changes its nodes."""
-    if isinstance(node, yaml.SequenceNode):
-        for index, item in enumerate(node.value):
-            yield from find_repeated_keys(item, (*path, index))
-    elif isinstance(node, yaml.MappingNode):
-        keys = defaultdict[tuple[str, str], list[yaml.Node]](list)
-        for key, value in node.value:
-            yield from find_repeated_keys(value, (*path, str(key.value)))
-            if isinstance(key, yaml.ScalarNode) and key.value != _MERGE_KEY:
-                keys[key.tag, key.value].append(key)
-        yield from (((*path, name), nodes) for (_, name), nodes in keys.items() if len(nodes) > 1)
 
 
 def check_yaml_limits(text: str, limits: YamlLimits = USER_FILE_LIMITS) -> None:

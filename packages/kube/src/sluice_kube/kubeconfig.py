@@ -14,6 +14,7 @@ from urllib.parse import quote
 import yaml
 
 from sluice_kube.errors import KubeconfigError
+from sluice_kube.yaml_keys import construct_documents
 
 VARIABLE = "KUBECONFIG"
 _DEFAULT = "~/.kube/config"
@@ -119,7 +120,7 @@ def _read_files(files: list[Path]) -> dict[Path, Mapping[str, Any]]:
         if not path.exists():
             continue
         with path.open("rb") as file:  # so that YAML errors include the file name
-            document = yaml.safe_load(file)
+            document = next(construct_documents(yaml.SafeLoader(file)), None)
         if not isinstance(document, dict | None):
             raise TypeError(f"{path} is not a kubeconfig: it contains {str(document)[:40]!r}")
         if document:

@@ -207,6 +207,14 @@ def test_a_package_without_a_signature_is_refused(trips, shelf, tmp_path):
         register(resealed(tmp_path / "package"), shelf)
 
 
+def test_a_package_whose_description_repeats_a_key_is_refused(trips, shelf, tmp_path):
+    shutil.copytree(trips, tmp_path / "package")
+    text = (trips / "MLmodel").read_text()
+    (tmp_path / "package" / "MLmodel").write_text(f"signature: null\n{text}")
+    with raises(RegistrationError, "InvalidYaml", "MLmodel", "'signature'"):
+        register(resealed(tmp_path / "package"), shelf)
+
+
 def test_a_package_without_a_profile_is_refused(trips, shelf, tmp_path):
     bare = without(trips, tmp_path / "package", "sluice/profile.json")
     with raises(RegistrationError, "MissingPackageFile", "sluice/profile.json"):
