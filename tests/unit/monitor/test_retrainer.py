@@ -333,3 +333,11 @@ def test_a_promoted_manual_run_ends_the_exhaustion_unless_it_is_undone() -> None
     for outcome in ("Promoted", "Undone"):
         world.end_rollout(2, outcome)
         assert world.advance().is_exhausted == (outcome == "Undone")
+
+
+def test_a_check_that_has_not_started_is_shown_with_its_cause(monkeypatch) -> None:
+    world, cause = RetrainingWorld(triggers=["NewData"]), "the Job's Pod has not started"
+    monkeypatch.setattr(world.launcher, "poll", lambda *_: Report(message=cause))
+    world.advance()
+    message = str(world.advance(minutes=1))
+    assert (cause in message, "Checking data" in message) == (True, False)

@@ -30,6 +30,8 @@ class _Check:
     task: Task
     occasion: object
     report: Report | None = None
+    obstacle: str = ""
+    """Why the launcher has not started it."""
     read_at: datetime | None = None
     """When the report was first returned."""
 
@@ -78,15 +80,23 @@ class InputChecks:
             check.read_at = check.read_at or now
         return check.report
 
+    def describe_wait(self, deployment: Object) -> str:
+        """Return the state of the check for which `read` has returned None."""
+        check = self._last[f"{namespace_of(deployment)}/{name_of(deployment)}"]
+        if check.obstacle:
+            return f"Waiting to check for changes: {check.obstacle}"
+        return "Checking data, code, packages and parameters for changes"
+
     def _collect_reports(self, now: datetime) -> None:
         if self._polled_at and abs(now - self._polled_at) < _POLL_INTERVAL:
             return
         self._polled_at = now
         for check in self._running:
-            check.report = self._poll(check.task)
+            check.report = self._poll(check)
         self._running = [check for check in self._running if check.report is None]
 
-    def _poll(self, task: Task) -> Report | None:
+    def _poll(self, check: _Check) -> Report | None:
+        task = check.task
         try:
             report = self._launcher.poll(namespace_of(task.deployment), task.request.name)
         except ClusterError as error:
@@ -95,6 +105,7 @@ class InputChecks:
             return _report_failure(
                 "the check for changed inputs was deleted before its result was read"
             )
+        check.obstacle = report.message
         return report if report.has_ended else None
 
     def _start_queued(self) -> None:

@@ -93,7 +93,10 @@ class JobLauncher:
             return _report_end(job, state.get("terminated", {}), is_late=is_late)
         if state and "waiting" not in state:
             return Report()
-        reason = state.get("waiting", {}).get("reason", "Pending")
+        unmet = (one for pod in pods[-1:] for one in pod.get("status", {}).get("conditions", ()))
+        reason = state.get("waiting", {}).get("reason") or next(
+            (one.get("message") for one in unmet if one.get("reason") == "Unschedulable"), "Pending"
+        )
         return Report(
             message=(
                 f"the Job's Pod has not started ({reason}); see `kubectl describe --namespace"

@@ -212,7 +212,7 @@ class Retrainer:
         )
         report = self._checks.read(deployment, seen.retraining, occasion, seen.now)
         if report is None:
-            return _Outcome("Checking data, code, packages and parameters for changes")
+            return _Outcome(self._checks.describe_wait(deployment))
         if report.fingerprints is None:
             blocker = f"the project's inputs cannot be read; `sluice monitor {seen.name}` says why"
             return _Outcome(f"Cannot retrain: {report.message}", blocker, report.message)
