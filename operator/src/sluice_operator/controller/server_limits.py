@@ -1,5 +1,6 @@
 """Reports what Sluice cannot check about a user's own server, and replaced models. No I/O."""
 
+import re
 from collections.abc import Iterator
 from functools import partial
 
@@ -16,6 +17,8 @@ from sluice_operator.rollout.undo_obstacles import RESTORE_PACKAGE
 
 CHECKS_LIMITED, SERVER_OPEN = "ChecksLimited", "ServerOpen"
 MODEL_UNCHANGED, PACKAGE_REPLACED = "ModelUnchanged", "PackageReplaced"
+_DIGEST = re.compile(r"(?<!@)sha256:[0-9a-f]{64}")
+"""Matches a package's digest, but not an image's."""
 
 
 def describe_limits(spec: Spec) -> tuple[Condition, ...]:
@@ -83,13 +86,13 @@ def _describe_loaded(status: Status, serving: ServingStatus) -> tuple[Condition,
 def _list_refusals(status: Status, serving: ServingStatus) -> Iterator[str]:
     """Yield the pinned revisions whose new servers have refused another package.
 
-    Only the error `DigestMismatch` quotes the required digest.
+    Backends pass on only a server's text, and only `DigestMismatch` has the pin and another digest.
     """
     routing = status.routing
     for one in routing.revisions:
         causes = serving.failed.get(one.name, ""), serving.waiting.get(one.name, ""), serving.limit
         digest = routing.pin(one).digest
-        if digest != one.digest and any(f"{digest} was expected" in cause for cause in causes):
+        if digest != one.digest and any({digest} < {*_DIGEST.findall(text)} for text in causes):
             yield (
                 f"{one.uri} no longer has the package {digest} of {one.name}, so no new server"
                 f" loads it; {RESTORE_PACKAGE}. To roll out the new package, set spec.model.digest"

@@ -21,7 +21,7 @@ from support.local.world import region_package
 
 @dataclass
 class PackageWorld(World):
-    """Each server opens the package that its URI has when it starts."""
+    """Each server opens the package that its URI has when it starts, and rewords its errors."""
 
     stored: dict = field(default_factory=dict)
     loaded: dict = field(default_factory=dict)
@@ -36,7 +36,7 @@ class PackageWorld(World):
                 package = ModelPackage.open(self.stored[one.uri], routing.pin(one).digest or None)
                 self.loaded[one.name] = package.digest
             except PackageError as error:
-                self.refused[one.name] = str(error)
+                self.refused[one.name] = str(error).replace("was expected", "is required")
 
     def observe(self, name):
         serving = super().observe(name)
