@@ -320,6 +320,16 @@ def test_an_import_that_stops_working_causes_a_condition_until_it_is_fixed(site)
     assert (site.load(full=True).new, site.problems) == (1, [])
 
 
+def test_a_failed_import_for_one_deployment_is_reported_only_there(site):
+    site.add(("r0", 1, 1))
+    site.load(deployment="churn")
+    site.add(("r1", 1, 2))
+    site.execute("ALTER TABLE outcome ADD row DEFAULT 0")
+    site.fail("LabelColumnsChanged", deployment="churn")
+    own, other = (LabelSync().sync(site.ledger, ("", name), None) for name in ("churn", "fraud"))
+    assert ("`sluice ledger label`" in own[0].message, other) == (True, ())
+
+
 def test_another_problem_with_labels_does_not_hide_a_failed_import(site):
     site.add(("r0", "unsure", 1))
     site.fail("RecordsRejected")

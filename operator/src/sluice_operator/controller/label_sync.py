@@ -48,16 +48,16 @@ class LabelSync:
         elif self._requested.get(key) != (request := (maturity, now // _RENEW_SECONDS)):
             request_retention(ledger, key[1], gate="(spec)", maturity=maturity, revisions=())
             self._requested[key] = request
-        if not (problems := list(_list_problems(ledger, maturity, now))):
+        if not (problems := list(_list_problems(ledger, key[1], maturity, now))):
             return ()
         text = format_message(". ".join(text for _, text in problems))
         return (Condition(type=LABELS_ON_TIME, status=False, reason=problems[0][0], message=text),)
 
 
 def _list_problems(
-    ledger: Ledger, maturity: timedelta | None, now: float
+    ledger: Ledger, name: str, maturity: timedelta | None, now: float
 ) -> Iterator[tuple[str, str]]:
-    for problem in list_failed_imports(ledger, now):  # first, because this reason notifies
+    for problem in list_failed_imports(ledger, now, name):  # first, because this reason notifies
         yield "ImportFailed", problem
     counts = read_arrivals(ledger, now)
     if counts.late >= max(_MIN_LATE, _MIN_LATE_SHARE * counts.new):

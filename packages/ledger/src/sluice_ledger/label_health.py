@@ -49,6 +49,8 @@ class _Arrivals(BaseModel):
 
 class _Failures(BaseModel):
     imports: dict[str, tuple[float, str]] = {}
+    deployments: dict[str, str] = {}
+    """The deployment of each import that concerns only one."""
 
 
 def count_arrivals(
@@ -107,27 +109,36 @@ def read_arrivals(ledger: Ledger, now: float) -> LabelCounts:
     return total
 
 
-def report_import(ledger: Ledger, name: str, problem: str, now: float) -> None:
-    """Record why an import has failed. An empty `problem` clears all names with this prefix."""
+def report_import(ledger: Ledger, name: str, problem: str, now: float, only: str = "") -> None:
+    """Record why an import has failed. An empty `problem` clears all names with this prefix.
+
+    `only` is the affected deployment. By default, all deployments of the namespace report it.
+    """
     while True:
         stored = ledger.get_document(_FAILURES)
-        before = parse_document(_Failures, stored.body if stored else None).imports
+        before = parse_document(_Failures, stored.body if stored else None)
         after = {
             key: one
-            for key, one in before.items()
+            for key, one in before.imports.items()
             if not key.startswith(name) and _is_recent(one[0], now)
         }
         if problem:
             after[name] = now, problem
-        body, version = _Failures(imports=after).model_dump_json(), stored.version if stored else 0
-        if after == before or ledger.put_document(_FAILURES, body, version):
+        owners = before.deployments | {name: only}
+        new = _Failures(imports=after, deployments={k: owners[k] for k in after if owners.get(k)})
+        body, version = new.model_dump_json(), stored.version if stored else 0
+        if new == before or ledger.put_document(_FAILURES, body, version):
             return
 
 
-def list_failed_imports(ledger: Ledger, now: float) -> list[str]:
+def list_failed_imports(ledger: Ledger, now: float, deployment: str = "") -> list[str]:
     """Return the problem of each import that has recently failed or rejected labels."""
-    found = (one.imports.values() for one in _read_shared(ledger, _FAILURES, _Failures))
-    return [problem for some in found for at, problem in some if _is_recent(at, now)]
+    return [
+        problem
+        for one in _read_shared(ledger, _FAILURES, _Failures)
+        for name, (at, problem) in one.imports.items()
+        if _is_recent(at, now) and deployment in {"", one.deployments.get(name, deployment)}
+    ]
 
 
 def _read_shared(ledger: Ledger, key: DocumentKey, model: type[Model]) -> Iterator[Model]:

@@ -22,6 +22,8 @@ from sluice_ledger.batch import explain_expiry
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.label_health import report_import
+from sluice_ledger.label_parser import list_classes_once
+from sluice_ledger.records import SHARED
 
 from sluice.errors import InvalidInputError
 from sluice.services.features.arguments import parse_length
@@ -103,7 +105,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
         if count := report.counts["rejected"] + report.counts["contradicting"]:
             problem = (
                 f"The import of labels from {address} rejected {format_count(count, 'label')}. Fix"
-                " the cause that its log names, and run it once with --full"
+                " the cause in its output, and run it once with --full"
             )
             report_import(ledger, _REJECTED + name, problem, time.time())
 
@@ -114,9 +116,14 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     except Exception as error:
         code = getattr(error, "code", "") or type(error).__name__  # its message may quote data
         if (request.is_scheduled or not is_new) and code != "ConcurrentImport":
-            problem = f"The import of labels from {address} failed with {code}. See its log"
+            problem = (
+                f"The import of labels from {address} failed with {code}. The job that runs it has"
+                " the details in its output, or run the same `sluice ledger label` yourself"
+            )
+            # An import that has never worked may name no existing deployment.
+            only = "" if is_new or request.deployment == SHARED else request.deployment
             with suppress(LedgerError):
-                report_import(ledger, name, problem, time.time())
+                report_import(ledger, name, problem, time.time(), only)
         raise
     report_import(ledger, name, "", time.time())
     if is_new or request.full:  # only these runs have seen every row
@@ -234,7 +241,7 @@ def require_accepted(report: ImportReport) -> None:
         title = f"rejected {format_count(count, 'label')}, and imported all others:"
         advice = Text("correct them in the source, and raise their watermark or run with {--full}")
         raise InvalidInputError(
-            join_texts("\n", [title, *report.rejections, advice]),
+            join_texts("\n", [title, *list_classes_once(report.rejections), advice]),
             hint=SCOPE_HINT if report.has_ambiguous else "",
             code="RecordsRejected",
         )
