@@ -1,7 +1,7 @@
 """Monitoring data in the ledger: summaries, documents, labelled predictions and review rows."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final, Protocol
 
@@ -139,6 +139,8 @@ class LabelledAnswer:
     """As in `Prediction`."""
     group: int = 0
     """The bucket of the row's subject or else of the request's user, from 1. 0 without either."""
+    key: tuple[str, int] = field(default=("", 0), compare=False)
+    """The request ID and the row, for `InputStore.find_inputs`. Older services omit them."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

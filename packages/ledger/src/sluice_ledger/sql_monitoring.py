@@ -72,7 +72,7 @@ SELECT sequence, prediction, confidence, label, at, segments, (
     (SELECT subject FROM row_subject AS own
      WHERE own.request_id = answer.request_id AND own.row_index = answer.row_index LIMIT 1),
     (SELECT subject FROM subject AS own WHERE own.request_id = answer.request_id LIMIT 1)
-)
+), request_id, row_index
 FROM labelled_answer AS answer
 WHERE deployment = :deployment AND revision = :revision AND sequence > :cursor
 ORDER BY sequence LIMIT :most
@@ -171,7 +171,7 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
             if not found:
                 return LabelledPage(answers=(), cursor=cursor)
             parser = self._find_parser(execute, deployment, revision)
-        rows = found[:PAGE_ROWS]
+        rows, prefix = found[:PAGE_ROWS], qualify(self._namespace, "") if self._namespace else ""
         answers = tuple(
             LabelledAnswer(
                 prediction=prediction,
@@ -181,8 +181,9 @@ class SqlMonitoring(SqlServedRows, SqlInputs):
                 is_selected=bool(is_selected),
                 segments=parse_tags(segments),
                 group=digest[0] % GROUP_BUCKETS + 1 if digest else 0,
+                key=(key[0].removeprefix(prefix), key[1]),
             )
-            for _, prediction, confidence, label, at, segments, is_selected, digest in rows
+            for _, prediction, confidence, label, at, segments, is_selected, digest, *key in rows
         )
         return LabelledPage(answers=answers, cursor=rows[-1][0], has_more=len(found) > len(rows))
 
