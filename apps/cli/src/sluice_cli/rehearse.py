@@ -83,12 +83,11 @@ def run_history(
 
 def _run_trials(rehearsal: Rehearsal) -> bool:
     """Run all rollouts, and return whether they finished without an interrupt."""
-    with show_count("rehearsing", rehearsal.total) as advance:
-        try:
-            rehearsal.run(advance)
-        except KeyboardInterrupt:
-            err_console.print("interrupted; showing the results so far")
-            return False
+    try:
+        rehearsal.run(show_count)
+    except KeyboardInterrupt:
+        err_console.print("interrupted; showing the results so far")
+        return False
     return True
 
 

@@ -77,7 +77,7 @@ class Operations(ClientBase):
         profile: str = defaults.PROFILE,
         prometheus: str = "",
         revision: str = "",
-        runs: int = defaults.RUNS,
+        runs: int | None = None,
         seed: int = defaults.SEED,
         jobs: int = defaults.JOBS,
         keep: PathLike | None = None,
@@ -106,7 +106,8 @@ class Operations(ClientBase):
             profile: How load and errors change over time, as in `sluice rehearse --profile`.
             prometheus: The URL of a Prometheus that has the last day's request and error rates.
             revision: The stable revision in Prometheus. Defaults to the one with most requests.
-            runs: The number of simulated rollouts per candidate.
+            runs: The number of simulated rollouts per candidate. Defaults to 20, and to up to 200
+                for a candidate whose result is unclear.
             seed: The random seed.
             jobs: The number of processes, or 0 for one per core. It does not affect the results.
             keep: A file for the results, from which a later or interrupted call resumes.
@@ -137,7 +138,7 @@ class Operations(ClientBase):
             prometheus=prometheus,
             revision=revision,
             candidates=to_names(candidates),
-            runs=_to_count(runs, "runs"),
+            runs=None if runs is None else _to_count(runs, "runs"),
             seed=_to_count(seed, "seed"),
             jobs=_to_count(jobs, "jobs"),
             keep=make_absolute(keep) if keep else None,
@@ -146,7 +147,7 @@ class Operations(ClientBase):
         )
         with translate_errors(_REHEARSE), show_progress(is_shown=progress):
             planned = rehearsal.Rehearsal(read_policy(_to_source(deployment), target), options)
-            planned.run(rehearsal.log_count("rehearsing", planned.total))
+            planned.run(lambda *work: nullcontext(rehearsal.log_count(*work)))
         report = planned.build_report()
         return Rehearsal(
             name=report.name,

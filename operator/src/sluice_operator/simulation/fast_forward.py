@@ -31,6 +31,9 @@ from sluice_operator.simulation.gate_forecast import (
 )
 from sluice_operator.simulation.world import World
 
+MIN_HORIZON = 48
+"""The polls to forecast after a recent change, when the next one is usually near."""
+
 
 @dataclass(slots=True, kw_only=True)
 class FastForward:
@@ -46,6 +49,7 @@ class FastForward:
     polls: int = 0
     """The number of polls so far, including skipped ones."""
     _intervals: Intervals = field(init=False)
+    _horizon: int = field(init=False, default=MIN_HORIZON)
 
     def __post_init__(self) -> None:
         self._intervals = Intervals(judging=self.poll_interval)
@@ -81,7 +85,7 @@ class FastForward:
         steady = not status.stable_away and self.world.running.keys() <= serving.ready
         if serving.error or not steady or not questions:
             return status
-        polls = min(self._precompute(questions), most)
+        polls = min(self._precompute(questions), most, self._horizon)
         coming = PrecomputedPolls(runner=self, spec=spec, status=status, forecasts={}, polls=polls)
         for question in questions:
             if (state := status.gates.get(question.gate)) is not None:
@@ -90,6 +94,7 @@ class FastForward:
         before = coming.before(poll)  # compute this before the precomputed polls are consumed
         self.world.skip(poll - 1, self.poll_interval)
         self.polls += poll - 1
+        self._horizon = max(MIN_HORIZON, 4 * poll)
         return before
 
     def _precompute(self, questions: tuple[GateQuery, ...]) -> int:

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from sluice.services.messages.durations import format_seconds
+from sluice.services.rehearse.advice import needs_more_runs
 from sluice.services.rehearse.candidate import SimulatedCandidate, parse_candidates
 from sluice.services.rehearse.parallel import derive_seed
 from sluice.services.rehearse.statistics import Proportion, TrialStatistics
@@ -173,19 +174,40 @@ def test_an_interval_contains_the_proportion_and_narrows_with_more_runs():
     assert Proportion.of(0, 200).high == pytest.approx(0.0188, abs=0.0005)
 
 
+def build_sample(promoted, rolled_back, *, is_worse=False):
+    ends = [TrialOutcome.PROMOTED] * promoted + [TrialOutcome.ROLLED_BACK] * rolled_back
+    endings = [
+        RolloutResult(
+            end=end, cause="", seconds=60, requests=1, exposed=1, hurt=0, peak_weight=1, looks=1
+        )
+        for end in ends
+    ]
+    candidate = SimulatedCandidate(name="equal", behaviour=Behaviour(), is_worse=is_worse)
+    return TrialStatistics(candidate=candidate, endings=endings)
+
+
+@pytest.mark.parametrize(
+    ("promoted", "rolled_back", "is_unclear"),
+    [(0, 0, True), (0, 20, False), (1, 19, True), (5, 15, False), (3, 37, True), (4, 76, False)],
+)
+def test_a_worse_candidate_is_rehearsed_until_its_result_is_clear(
+    promoted, rolled_back, is_unclear
+):
+    assert needs_more_runs(build_sample(promoted, rolled_back, is_worse=True)) is is_unclear
+
+
+@pytest.mark.slow
+def test_only_an_unclear_candidate_gets_further_rollouts(folder):
+    words = ("rehearse", "-f", "churn.yaml", "--candidate", "errors=20", "-j", "1", "-o", "json")
+    words += ("--rate", "30", "--candidate", "errors=3.3", "--keep", "kept.jsonl")
+    clear, unclear = json.loads(sluice(folder, *words).stdout)["candidates"]
+    assert clear["runs"] == 20 < unclear["runs"]
+    kept = [json.loads(line) for line in (folder / "kept.jsonl").read_text().splitlines()]
+    assert sorted(one["run"] for one in kept) == sorted([*range(20), *range(unclear["runs"])])
+
+
 def test_durations_are_computed_per_outcome():
-    ending = RolloutResult(
-        end=TrialOutcome.PROMOTED,
-        cause="",
-        seconds=60,
-        requests=1,
-        exposed=1,
-        hurt=0,
-        peak_weight=1,
-        looks=1,
-    )
-    candidate = SimulatedCandidate(name="equal", behaviour=Behaviour(), is_worse=False)
-    sample = TrialStatistics(candidate=candidate, endings=[ending])
+    sample = build_sample(1, 0)
     assert sample.seconds(TrialOutcome.PROMOTED, 0.5) == 60
     assert sample.seconds(TrialOutcome.ROLLED_BACK, 0.5) is None
 

@@ -24,4 +24,4 @@ def test_a_trial_saved_by_the_first_release_is_found():
     spec = Spec.model_validate({"model": model, "strategy": strategy, "gates": GATES})
     candidate, poll = Behaviour(error_rate=0.05), timedelta(seconds=5)
     trial = Trial(spec=spec, users=Users(), candidate=candidate, poll=poll)
-    assert TrialPlan(trials=(trial,), runs=1, seed=3, jobs=1).fingerprint(0) == DIGEST
+    assert TrialPlan(trials=(trial,), seed=3, jobs=1).fingerprint(0) == DIGEST

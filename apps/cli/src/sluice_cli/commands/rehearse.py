@@ -43,7 +43,11 @@ _CandidateOption = Annotated[
     ),
 ]
 _RunsOption = Annotated[
-    int, typer.Option(min=MINIMUM["runs"], help="simulated rollouts per candidate")
+    int | None,
+    typer.Option(
+        min=MINIMUM["runs"],
+        help="simulated rollouts per candidate; defaults to 20, or up to 200 if unclear",
+    ),
 ]
 _SeedOption = Annotated[int, typer.Option(min=MINIMUM["seed"], help="random seed")]
 _JobsOption = Annotated[
@@ -93,7 +97,7 @@ def rehearse(  # noqa: PLR0913, PLR0917 - each is an option of the command
     prometheus: _PrometheusOption = "",
     revision: _RevisionOption = "",
     candidate: _CandidateOption = None,
-    runs: _RunsOption = defaults.RUNS,
+    runs: _RunsOption = None,
     seed: _SeedOption = defaults.SEED,
     jobs: _JobsOption = defaults.JOBS,
     keep: _KeepOption = None,

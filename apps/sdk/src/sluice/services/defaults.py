@@ -32,7 +32,6 @@ RECALL: Final = 0.5
 AUC: Final = 0.8
 LABEL_DELAY: Final = "1h"
 PROFILE: Final = "flat"
-RUNS: Final = 200
 SEED: Final = 1
 JOBS: Final = 0
 

@@ -12,6 +12,15 @@ from sluice.services.rehearse.statistics import TrialStatistics
 
 MAX_PROMOTED_IF_WORSE = 0.05
 """A warning is shown if a worse candidate is promoted more often than this."""
+NARROW_INTERVAL = 0.15
+"""The width of an interval at which more rollouts are not worth the wait."""
+
+
+def needs_more_runs(sample: TrialStatistics) -> bool:
+    """Return whether a candidate's outcomes differ, and are too uncertain for any advice yet."""
+    if len({one.end for one in sample.endings}) == 1 or any(_candidate_advice(sample)):
+        return False
+    return any(one.high - one.low > NARROW_INTERVAL for one in map(sample.proportion, TrialOutcome))
 
 
 def build_advice(

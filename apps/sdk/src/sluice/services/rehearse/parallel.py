@@ -5,7 +5,7 @@ Candidates are interleaved, so that an interrupted rehearsal has as many rollout
 
 import hashlib
 import json
-from collections.abc import Generator, Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
@@ -32,7 +32,6 @@ class TrialPlan:
 
     trials: Sequence[Trial]
     """One trial per candidate."""
-    runs: int
     seed: int
     jobs: int
     keep: Path | None = None
@@ -48,12 +47,12 @@ class TrialPlan:
         return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 
-def run_trials(plan: TrialPlan) -> Generator[TrialResult, None, None]:
-    """Yield the saved results, then each new result as it completes."""
-    known = list(_load_results(plan))
+def run_trials(plan: TrialPlan, runs: Mapping[int, range]) -> Generator[TrialResult, None, None]:
+    """Yield the results of these runs of each candidate: the saved ones, then each new one."""
+    known = list(_load_results(plan, runs))
     yield from known
     have = {(number, run) for number, run, _ in known}
-    with closing(_run_batches(plan, _split_into_batches(plan, have))) as batches:
+    with closing(_run_batches(plan, _split_into_batches(plan, runs, have))) as batches:
         for done in batches:
             _save_results(plan, done)
             yield from done
@@ -64,12 +63,14 @@ def derive_seed(seed: int, number: int, run: int) -> int:
     return int(np.random.SeedSequence([seed, number, run]).generate_state(1)[0])
 
 
-def _split_into_batches(plan: TrialPlan, have: set[tuple[int, int]]) -> Iterator[_Batch]:
-    for first in range(0, plan.runs, BATCH_SIZE):
-        for number, trial in enumerate(plan.trials):
-            batch = range(first, min(first + BATCH_SIZE, plan.runs))
-            if runs := [run for run in batch if (number, run) not in have]:
-                yield number, trial, runs, plan.seed
+def _split_into_batches(
+    plan: TrialPlan, runs: Mapping[int, range], have: set[tuple[int, int]]
+) -> Iterator[_Batch]:
+    for first in range(0, max(map(len, runs.values())), BATCH_SIZE):
+        for number, wanted in runs.items():
+            batch = wanted[first : first + BATCH_SIZE]
+            if missing := [run for run in batch if (number, run) not in have]:
+                yield number, plan.trials[number], missing, plan.seed
 
 
 def _run_batch(task: _Batch) -> list[TrialResult]:
@@ -95,15 +96,15 @@ def _save_results(plan: TrialPlan, done: Iterable[TrialResult]) -> None:
             file.write(json.dumps(line) + "\n")
 
 
-def _load_results(plan: TrialPlan) -> Iterator[TrialResult]:
+def _load_results(plan: TrialPlan, runs: Mapping[int, range]) -> Iterator[TrialResult]:
     """Yield the saved results of these trials, skipping any line truncated by an interrupt."""
     if plan.keep is None or not plan.keep.exists():
         return
-    numbers = {plan.fingerprint(number): number for number in range(len(plan.trials))}
+    numbers = {plan.fingerprint(number): number for number in runs}
     for line in plan.keep.read_text(encoding="utf-8").splitlines():
         plain = _parse_line(line)
         number = numbers.get(plain.get("trial", ""))
-        if number is not None and plain["run"] < plan.runs:
+        if number is not None and plain["run"] in runs[number]:
             yield number, plain["run"], _ENDING.validate_python(plain["ending"])
 
 

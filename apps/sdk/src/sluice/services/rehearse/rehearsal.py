@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from contextlib import AbstractContextManager, closing
 from dataclasses import dataclass, field
 from datetime import timedelta
 from itertools import count
@@ -33,7 +33,7 @@ from sluice_operator.simulation.trial import Trial, Users, choose_poll_interval
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds, parse_label_delay
 from sluice.services.messages.notices import inform
-from sluice.services.rehearse.advice import build_advice
+from sluice.services.rehearse.advice import build_advice, needs_more_runs
 from sluice.services.rehearse.candidate import parse_candidates
 from sluice.services.rehearse.choices import (
     DEFAULT_CANDIDATES,
@@ -49,6 +49,8 @@ from sluice.services.rehearse.statistics import TrialStatistics
 
 LOG_LINES: Final = 10
 """The maximum number of progress lines in a log."""
+ROUNDS: Final = (20, 40, 80, 200)
+"""By default, the numbers of rollouts after which a candidate stops if its result is clear."""
 MAX_RATE: Final = 10**9
 """The highest request rate. At much higher rates, the simulated counts overflow."""
 
@@ -67,7 +69,8 @@ class RehearseOptions:
     prometheus: str
     revision: str
     candidates: tuple[str, ...]
-    runs: int
+    runs: int | None
+    """The rollouts per candidate, or None for as many of `ROUNDS` as each needs."""
     seed: int
     jobs: int
     """The number of processes, or 0 for one per core."""
@@ -171,29 +174,38 @@ class Rehearsal:
         self._users = users = options.build_users(policy.deployment)
         candidates = parse_candidates(options.candidates or _choose_candidates(spec), users.stable)
         self._samples = [TrialStatistics(candidate=one) for one in candidates]
+        self._rounds = (options.runs,) if options.runs else ROUNDS
         poll = choose_poll_interval(spec)
         self._plan = TrialPlan(
             trials=[
                 Trial(spec=spec, users=users, candidate=one.behaviour, poll=poll)
                 for one in candidates
             ],
-            runs=options.runs,
             seed=options.seed,
             jobs=options.jobs or os.cpu_count() or 1,
             keep=options.keep,
         )
 
-    @property
-    def total(self) -> int:
-        """The number of rollouts to simulate."""
-        return self._plan.runs * len(self._samples)
-
-    def run(self, advance: Callable[[], None]) -> None:
-        """Simulate all rollouts, and call `advance` after each."""
-        with closing(run_trials(self._plan)) as results:
-            for number, _, ending in results:
-                self._samples[number].endings.append(ending)
-                advance()
+    def run(
+        self, show_count: Callable[[str, int], AbstractContextManager[Callable[[], None]]]
+    ) -> None:
+        """Simulate the rollouts. Each round counts its progress with `show_count`."""
+        for end in self._rounds:
+            runs = {
+                number: range(sample.runs, end)
+                for number, sample in enumerate(self._samples)
+                if needs_more_runs(sample)
+            }
+            if not runs:
+                return
+            activity = "rehearsing" if end == self._rounds[0] else "narrowing the intervals"
+            with (
+                show_count(activity, sum(map(len, runs.values()))) as advance,
+                closing(run_trials(self._plan, runs)) as results,
+            ):
+                for number, _, ending in results:
+                    self._samples[number].endings.append(ending)
+                    advance()
 
     def build_report(self) -> RehearsalReport:
         """Report on the rollouts that have finished. After an interrupt, there are fewer."""
