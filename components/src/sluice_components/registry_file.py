@@ -17,9 +17,13 @@ from sluice_components.registry_address import find_local_path, sqlite_file
 _MAX_TAG_LENGTH: Final = 5_000
 _BUSY_SECONDS: Final = 20
 _ALIASES: Final = "FROM registered_model_aliases WHERE workspace = 'default'"
-_VERSION: Final = (
-    "FROM model_versions WHERE workspace = 'default' AND name = ? AND version = ?"
-    " AND current_stage != 'Deleted_Internal'"
+_EXISTS: Final = "workspace = 'default' AND current_stage != 'Deleted_Internal'"
+_VERSION: Final = f"FROM model_versions WHERE {_EXISTS} AND name = ? AND version = ?"
+_SAME: Final = "USING (workspace, name, version)"
+_SELECT_VERSIONS: Final = (
+    "SELECT name, version, run_id, source, value FROM model_versions LEFT JOIN"  # noqa: S608 - constants
+    f" (SELECT * FROM model_version_tags WHERE key = '{DIGEST_TAG}')"
+    f" {_SAME} WHERE {_EXISTS}"
 )
 _TAGS: Final = "FROM model_version_tags WHERE workspace = 'default' AND name = ? AND version = ?"
 
@@ -42,16 +46,28 @@ class RegistryFile:
 
     def find_version(self, name: str, number: str) -> RegisteredVersion | None:
         """Return a version whose source is a local directory."""
-        rows = self._run(f"SELECT source, run_id, version {_VERSION}", name, number)
-        if not rows or (tags := self.read_tags(name, number)) is None:
-            return None
-        source, run, version = rows[0]
-        if not (source and (path := find_local_path(source)) and path.is_absolute()):
-            return None
-        digest = tags.get(DIGEST_TAG, "")
-        return RegisteredVersion(
-            name=name, version=str(version), run=run or "", source=str(path), digest=digest
+        rows = self._run(f"{_SELECT_VERSIONS} AND name = ? AND version = ?", name, number)
+        return _to_version(rows[0]) if rows else None
+
+    def list_versions(self) -> list[RegisteredVersion] | None:
+        """Return all versions, newest first within each name, if all are in local directories."""
+        rows = self._run(f"{_SELECT_VERSIONS} ORDER BY name, version DESC")
+        found = [one for one in map(_to_version, rows or ()) if one]
+        return found if rows is not None and len(found) == len(rows) else None
+
+    def list_texts(self, run_tag: str) -> list[tuple[str, str, str]] | None:
+        """Return the owner, name and text of each version's tags and description, and a run tag."""
+        versions = "SELECT 'models:/' || name || '/' || version, {} FROM model_versions {} WHERE {}"
+        parts = (
+            versions.format("'tag ' || key, value", f"JOIN model_version_tags {_SAME}", _EXISTS),
+            versions.format("'description', description", "", _EXISTS),
+            "SELECT 'the run ' || run_uuid, 'tag ' || key, value FROM tags WHERE key = ?",
         )
+        return self._run(" UNION ALL ".join(parts), run_tag)
+
+    def lacks_experiment(self, name: str) -> bool:
+        """Return whether the file is known to have no such experiment."""
+        return self._run("SELECT 1 FROM experiments WHERE name = ?", name) == []
 
     def set_alias(self, name: str, alias: str, version: str) -> bool:
         """Move a valid alias to an existing version."""
@@ -89,3 +105,12 @@ class RegistryFile:
                 return database.execute(statement, values).fetchall()
         except (sqlite3.Error, OSError):  # MLflow explains a missing file or another schema
             return None
+
+
+def _to_version(row: tuple[Any, ...]) -> RegisteredVersion | None:
+    name, version, run, source, digest = row
+    if not (source and (path := find_local_path(source)) and path.is_absolute()):
+        return None
+    return RegisteredVersion(
+        name=name, version=str(version), run=run or "", source=str(path), digest=digest or ""
+    )

@@ -289,9 +289,14 @@ def _run_request(channel: int, output: int) -> None:
 
 
 def _read(libraries: Sequence[str]) -> None:
-    for name in libraries:
-        with contextlib.suppress(Exception):  # the step that needs it reports the error
-            importlib.import_module(name)
+    gc.disable()  # collections take a sixth of the import time and find almost nothing
+    try:
+        for name in libraries:
+            with contextlib.suppress(Exception):  # the step that needs it reports the error
+                importlib.import_module(name)
+    finally:
+        gc.freeze()  # garbage collection would copy the memory that forks share
+        gc.enable()
 
 
 def _serve_in_fork(
@@ -316,12 +321,9 @@ def _serve_in_fork(
 
 def _read_and_serve(control: socket.socket, libraries: Sequence[str]) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the steps handle Ctrl-C
-    gc.disable()  # collections take a sixth of the import time and find almost nothing
     _read(libraries)
     if threading.active_count() > 1:
         return  # a lock held by another thread would never be released in a fork
-    gc.freeze()  # garbage collection would copy the memory that forks share
-    gc.enable()
     control.sendall(b".")
     if (request := _serve(control)) is not None:
         control.close()

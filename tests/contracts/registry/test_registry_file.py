@@ -1,6 +1,8 @@
 """Direct access to a registry's file agrees with MLflow's client."""
 
 import pytest
+from sluice.services.erasure.free_text.registry import _REASON_TAG, _list_texts
+from sluice.services.impact.models import _search_versions
 from sluice_components.registry import DIGEST_TAG, connect, version_by_number
 from sluice_components.registry_address import sqlite_uri
 from sluice_components.registry_file import RegistryFile
@@ -37,9 +39,32 @@ def test_each_sees_the_writes_of_the_other(both):
     assert file.list_aliases() == {("churn", "champion"): "2"}
 
 
+def test_versions_are_listed_alike(tmp_path):
+    client = connect(uri := sqlite_uri(tmp_path / "mlflow.db"))
+    for name, count in (("b", 11), ("a", 2)):
+        client.create_registered_model(name)
+        for number in range(count):
+            client.create_model_version(name, str(tmp_path), tags={DIGEST_TAG: f"sha256:{number}"})
+    client.create_model_version("a", str(tmp_path), tags={"other": "tag"})
+    client.delete_model_version("b", "3")
+    assert RegistryFile(uri).list_versions() == _search_versions(uri, 5)[0]
+
+
+def test_an_erasure_searches_the_same_texts(both):
+    file, client = both
+    assert file.lacks_experiment("churn")
+    experiment = client.create_experiment("churn")
+    run = client.create_run(experiment, tags={_REASON_TAG: "for u1", "other": "tag"})
+    client.delete_run(run.info.run_id)
+    client.update_model_version("churn", "4", "about u1")
+    assert not file.lacks_experiment("churn")
+    assert set(file.list_texts(_REASON_TAG)) == set(_list_texts(client))
+
+
 def test_other_cases_are_left_to_mlflow(both, tmp_path):
     file, _ = both
     assert file.find_version("churn", "4") is None
+    assert file.list_versions() is None
     assert not file.set_alias("churn", "champion", "3")
     assert not file.set_tag("churn", "3", "outcome", "x")
     assert RegistryFile(sqlite_uri(tmp_path / "mlflow.db")).list_aliases() is None

@@ -12,6 +12,7 @@ from sluice_cli.main import app
 from sluice_core.api.metric import POSITIVE_METRICS
 from sluice_judge.pairs.measures import MEASURES
 from sluice_operator.local_mode.lock import hold_lock
+from support.data.training_projects import write_tumour_project
 from support.local import paired
 from support.local.simulated import NAME, SimulatedLaptop
 from typer.main import get_command
@@ -48,6 +49,20 @@ def test_reading_a_status_imports_no_rules_statistics_or_spec(tmp_path, words):
     slow = {"httpx", "numpy", "yaml", "sluice_ledger", "sluice_operator.rollout.status"}
     slow |= {"sluice_core.types", "sluice_core.api.v1alpha1", "sluice_core.api.modelmonitor"}
     assert not slow & set(done.stderr.split())
+
+
+@pytest.mark.slow
+def test_small_commands_on_a_trained_workspace_import_no_registry_or_cluster_client(tmp_path):
+    def run(*words):
+        command = [sys.executable, "-X", "importtime", Path(sys.executable).with_name("sluice")]
+        done = subprocess.run(
+            [*command, *words], cwd=tmp_path, capture_output=True, text=True, check=True
+        )
+        return set(done.stderr.split())
+
+    run("train", "-f", write_tumour_project(tmp_path))
+    for words in ("rollout init tumours", "rollout plan -f tumours.yaml", "gc", "erase u1 --yes"):
+        assert not {"mlflow", "kubernetes", "kfp", "boto3"} & run(*words.split()), words
 
 
 def test_the_positive_metrics_are_those_whose_measure_counts_only_positives():

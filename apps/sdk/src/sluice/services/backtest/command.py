@@ -11,7 +11,6 @@ from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.progress import OnRows
 from sluice_components.project.load import load_project
-from sluice_components.registry import newest_version
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.types import REGISTRY_PREFIX, Verdict
@@ -88,7 +87,7 @@ def _find_candidate(body: Object, stable: str, registry: Registry) -> ModelChoic
     desired, name = find_desired(body), _get_model_name(stable)
     is_over = body["status"].get("phase") == "RolledBack"
     if name and (desired is None or desired.uri == stable or is_over):
-        newest = newest_version(registry.connect(), name)
+        newest = registry.find_newest(name)
         return ModelChoice(uri=f"{REGISTRY_PREFIX}{name}/{newest.version}" if newest else stable)
     return (
         ModelChoice(uri=desired.uri, digest=desired.digest) if desired else ModelChoice(uri=stable)

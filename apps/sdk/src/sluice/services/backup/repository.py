@@ -6,12 +6,14 @@ from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
 from sluice_package.atomic_write import replace_atomically
 
 from sluice.services.backup.errors import BackupError, MissingError
-from sluice.services.backup.s3 import Bucket
+
+if TYPE_CHECKING:
+    from sluice.services.backup.s3 import Bucket
 from sluice.services.backup.streams import Readable, Writable
 
 MANIFEST: Final = "manifest.json"
@@ -89,7 +91,7 @@ class FolderRepository:
 class BucketRepository:
     """A repository in an object store."""
 
-    bucket: Bucket
+    bucket: "Bucket"
     prefix: str
     """The key prefix, which is empty or ends with a slash."""
 
@@ -134,6 +136,8 @@ def open_repository(location: str) -> Repository:
             f"Cannot keep backups at {location!r}: specify a folder or s3://BUCKET/PATH",
             code="InvalidBackupLocation",
         )
+    from sluice.services.backup.s3 import Bucket  # noqa: PLC0415 - slow to import
+
     prefix = prefix.strip("/")
     return BucketRepository(Bucket(bucket, VARIABLES), prefix and f"{prefix}/")
 

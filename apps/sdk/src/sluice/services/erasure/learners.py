@@ -8,10 +8,11 @@ from pathlib import Path
 import pyarrow as pa
 import pyarrow.parquet as pq
 from sluice_base.masking import hide_passwords
-from sluice_components.privacy.catalog import list_indexes
+from sluice_components.privacy.catalog import EXPERIMENT, list_indexes
 from sluice_components.privacy.index import IndexHeader
 from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.screen import ErasedRows
+from sluice_components.registry_file import RegistryFile
 from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
 from sluice_package.subjects import spell_subject
@@ -78,17 +79,29 @@ def list_subject_columns(erasure: Erasure) -> set[str]:
     with suppress(Exception):
         if _has_registry(erasure):
             with open_registry(erasure.target, erasure.workspace, None) as registry:
-                client = registry.connect()
-                latest = {one.project: one for one in list_indexes(client)}.values()
-                return {name for one in latest for name in one.read(client).header.columns}
+                return _read_subject_columns(registry)
     return set()
+
+
+def _read_subject_columns(registry: Registry) -> set[str]:
+    if _lacks_indexes(registry):
+        return set()
+    client = registry.connect()
+    latest = {one.project: one for one in list_indexes(client)}.values()
+    return {name for one in latest for name in one.read(client).header.columns}
 
 
 def _has_registry(erasure: Erasure) -> bool:
     return choose_installation(erasure.target).has_registry(erasure.workspace)
 
 
+def _lacks_indexes(registry: Registry) -> bool:
+    return RegistryFile(registry.uri).lacks_experiment(EXPERIMENT)
+
+
 def _search_datasets(registry: Registry, search: SubjectSearch, erasure: Erasure) -> _Datasets:
+    if _lacks_indexes(registry):
+        return _Datasets()
     client, datasets = registry.connect(), _Datasets()
     try:
         indexes = list(list_indexes(client))

@@ -20,7 +20,6 @@ from sluice_pipelines.workspace import RUN_FOLDER, Workspace
 from sluice.services.erasure.receipt import Erasure, Removal
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.cluster.registry import provide_store
 
 LAUNCHER: Final = "kfp-launcher"
 """The ConfigMap with the location of Kubeflow's artifacts."""
@@ -90,6 +89,7 @@ def erase_kubeflow(erasure: Erasure) -> Removal | None:
     """Delete the artifacts of a cluster's Kubeflow runs that may hold a subject."""
     if not erasure.target.traits.runs_pods:
         return None
+    from sluice.services.installation.cluster.registry import provide_store  # noqa: PLC0415 - slow
     from sluice.services.installation.cluster_services import connect  # noqa: PLC0415 - slow to import
 
     with STORE_LOCK, connect(erasure.target) as installation:

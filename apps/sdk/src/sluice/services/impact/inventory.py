@@ -28,7 +28,6 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS
 from sluice.services.monitor.objects import list_objects, parse_object
 from sluice.services.rollouts.status import open_rollouts
-from sluice.services.training.remote import PipelineOptions
 
 MAX_NAMED = 3
 """The number of models that are listed when many have the same problem."""
@@ -164,6 +163,8 @@ def _resolve_project(deployment: Deployment, target: Target) -> Deployment:
 
 
 def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> None:
+    from sluice.services.training.remote import PipelineOptions  # noqa: PLC0415 - slow to import
+
     if not files:
         found.gaps.append(
             Text("steps: no sluice*.yaml was found; specify project files with {--file}")

@@ -1,6 +1,7 @@
 """Reads the lineage of registered versions. Only JSON files are read, never the models."""
 
 import json
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,8 +13,9 @@ from sluice_base.environment import override_defaults
 from sluice_components.errors import RegistrationError
 from sluice_components.model_source import download, locate_version
 from sluice_components.project.config import Project
-from sluice_components.registry import DIGEST_TAG, connect, folder_at
+from sluice_components.registry import DIGEST_TAG, RegisteredVersion, connect, folder_at
 from sluice_components.registry_address import find_local_path, refuse_catalog
+from sluice_components.registry_file import RegistryFile
 from sluice_package.layout import CONTRACT, LINEAGE
 
 PAGE_SIZE = 1000
@@ -73,8 +75,29 @@ def read_registry(uri: str, page_size: int = PAGE_SIZE, track: Track = iter) -> 
             )
 
 
-@override_defaults(_CLIENT_SETTINGS)  # by default, MLflow retries for minutes
 def _list_versions(uri: str, page_size: int) -> list[Model]:
+    file = RegistryFile(uri)
+    versions, aliases = file.list_versions(), file.list_aliases()
+    if versions is None or aliases is None:
+        versions, aliases = _search_versions(uri, page_size)
+    named = defaultdict[tuple[str, str], list[str]](list)
+    for (name, alias), number in sorted(aliases.items()):
+        named[name, number].append(alias)
+    return [
+        Model(
+            uri=f"models:/{one.name}/{one.version}",
+            source=one.source,
+            digest=one.digest,
+            aliases=tuple(named[one.name, one.version]),
+        )
+        for one in versions
+    ]
+
+
+@override_defaults(_CLIENT_SETTINGS)  # by default, MLflow retries for minutes
+def _search_versions(
+    uri: str, page_size: int
+) -> tuple[list[RegisteredVersion], dict[tuple[str, str], str]]:
     refuse_catalog(uri)
     client = connect(uri)
     from mlflow.exceptions import MlflowException  # noqa: PLC0415 - see `connect`
@@ -82,7 +105,9 @@ def _list_versions(uri: str, page_size: int) -> list[Model]:
     try:
         # A version search does not return aliases.
         aliases = {
-            m.name: m.aliases for m in _read_pages(client.search_registered_models, page_size)
+            (model.name, alias): str(number)
+            for model in _read_pages(client.search_registered_models, page_size)
+            for alias, number in model.aliases.items()
         }
         # The default order, by last update, can move versions between pages.
         search = partial(client.search_model_versions, order_by=["name", "version_number DESC"])
@@ -92,16 +117,15 @@ def _list_versions(uri: str, page_size: int) -> list[Model]:
             f"{uri}: its models cannot be listed: {error}", code="ModelListingFailed"
         ) from error
     return [
-        Model(
-            uri=f"models:/{name}/{number}",
+        RegisteredVersion(
+            name=name,
+            version=number,
+            run=version.run_id or "",
             source=_locate(client, version),
             digest=version.tags.get(DIGEST_TAG, ""),
-            aliases=tuple(
-                sorted(a for a, at in aliases.get(name, {}).items() if str(at) == number)
-            ),
         )
         for (name, number), version in versions.items()
-    ]
+    ], aliases
 
 
 def _locate(client: Any, version: Any) -> str:

@@ -1,6 +1,6 @@
 """Model registry access for local serving: package locations, aliases and tags."""
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -19,7 +19,6 @@ from sluice_components.registry_address import require_store, sqlite_uri
 from sluice_components.registry_file import RegistryFile
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import REGISTRY_PREFIX, Revision
-from sluice_operator.backend.local.model_servers import Resolve, resolve_path
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,
     PAGE_SIZE,
@@ -52,11 +51,14 @@ def open_workspace(workspace: Path) -> Any:
     return connect(uri)
 
 
-def build_resolver(uri: str) -> Resolve:
+def build_resolver(uri: str) -> Callable[[Revision], Path]:
     """Return a function that resolves a registry URI or a path to a package folder."""
 
     def resolve(revision: Revision) -> Path:
         if not revision.uri.startswith(REGISTRY_PREFIX):
+            # slow to import
+            from sluice_operator.backend.local.model_servers import resolve_path  # noqa: PLC0415
+
             return resolve_path(revision)
         named = parse_version(revision.uri)
         if named is None:

@@ -15,10 +15,17 @@ from sluice_components.registry import (
     TRACKING_URI,
     RegisteredVersion,
     connect,
+    newest_version,
     version_by_alias,
     version_by_number,
 )
-from sluice_components.registry_address import ADD_MODEL, REGISTRY_URI, refuse_catalog
+from sluice_components.registry_address import (
+    ADD_MODEL,
+    REGISTRY_URI,
+    refuse_catalog,
+    require_store,
+)
+from sluice_components.registry_file import RegistryFile
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision
 from sluice_package.package import ModelPackage
@@ -91,6 +98,10 @@ class Registry:
                 hint="use models:/NAME/NUMBER or models:/NAME@ALIAS",
                 code="InvalidModelUri",
             )
+        file = RegistryFile(self.uri)
+        number = named["number"] or file.find_alias(named["name"], named["alias"])
+        if number and (found := file.find_version(named["name"], number)):
+            return found
         find = version_by_alias if named["alias"] else version_by_number
         if found := find(self._open_client(), named["name"], named["alias"] or named["number"]):
             return found
@@ -100,11 +111,17 @@ class Registry:
             code="ModelVersionNotFound",
         )
 
+    def find_newest(self, name: str) -> RegisteredVersion | None:
+        """Return the most recently registered version of a model, if it has any."""
+        versions = RegistryFile(self.uri).list_versions() or ()
+        found = next((one for one in versions if one.name == name), None)
+        return found or newest_version(self.connect(), name)
+
     @contextmanager
     def open_package(self, uri: str) -> Iterator[ModelPackage]:
         """Yield the verified package of a version. A download is deleted on exit."""
         if self.workspace:
-            self.connect()
+            require_store(self.uri, ModelNotFoundError, LOOK_ELSEWHERE)
             if (named := _MODEL.fullmatch(uri)) and named["alias"]:
                 uri = f"models:/{named['name']}/{self.find_version(uri).version}"
             yield ModelPackage.open(build_resolver(self.uri)(Revision(name=uri, uri=uri)))

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 from sluice_base.text import Text, join_texts
 from sluice_components.errors import ProjectError
 from sluice_components.project.yaml_document import parse_value
-from sluice_components.registry import newest_version
 from sluice_core.api.gate import Labels
 from sluice_core.api.load import load
 from sluice_core.api.scalars import format_with_days
@@ -300,7 +299,7 @@ def format_gate(gate: QualityGate) -> str:
 
 
 def _find_newest(registry: Registry, name: str) -> str:
-    if version := newest_version(registry.connect(), name):
+    if version := registry.find_newest(name):
         return f"models:/{name}/{version.version}"
     raise ModelNotFoundError(
         f"{registry.place}: model {name} is not registered there",

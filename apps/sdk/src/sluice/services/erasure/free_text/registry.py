@@ -19,14 +19,18 @@ def search_registry(search: TextSearch, erasure: Erasure) -> Removal | None:
     """Search the reasons of retrainings, and the outcomes of rollouts that versions record."""
     if not choose_installation(erasure.target).has_registry(erasure.workspace):
         return None
+    from sluice_components.registry_file import RegistryFile  # noqa: PLC0415 - slow to import
+
     from sluice.services.installation.registry_access import open_registry  # noqa: PLC0415 - slow
 
     try:
         with open_registry(erasure.target, erasure.workspace, None) as registry:
+            texts = RegistryFile(registry.uri).list_texts(_REASON_TAG)
             gaps = [
                 f"the {field} of {title} may name a subject; edit or delete it in MLflow"
-                for title, texts in _list_texts(registry.connect())
-                for field, text in texts.items()
+                for title, field, text in (
+                    _list_texts(registry.connect()) if texts is None else texts
+                )
                 if search.test({field.rpartition(".")[2]: text})
             ]
     except ClusterError as error:
@@ -36,15 +40,15 @@ def search_registry(search: TextSearch, erasure: Erasure) -> Removal | None:
     return search.report({}, gaps)
 
 
-def _list_texts(client: Any) -> Iterator[tuple[str, dict[str, str]]]:
+def _list_texts(client: Any) -> Iterator[tuple[str, str, str]]:
     for version in _list_pages(client.search_model_versions):
-        texts = {f"tag {key}": text for key, text in version.tags.items()}
-        texts["description"] = version.description
-        yield f"models:/{version.name}/{version.version}", texts
+        title = f"models:/{version.name}/{version.version}"
+        yield from ((title, f"tag {key}", text) for key, text in version.tags.items())
+        yield title, "description", version.description
     for experiment in _list_pages(partial(client.search_experiments, _WITH_DELETED)):
         query = [experiment.experiment_id], f"tags.`{_REASON_TAG}` != ''", _WITH_DELETED
         for run in _list_pages(partial(client.search_runs, *query)):
-            yield f"the run {run.info.run_id}", {f"tag {_REASON_TAG}": run.data.tags[_REASON_TAG]}
+            yield f"the run {run.info.run_id}", f"tag {_REASON_TAG}", run.data.tags[_REASON_TAG]
 
 
 def _list_pages(fetch: Callable[..., Any]) -> Iterator[Any]:
