@@ -8,15 +8,15 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 import numpy as np
 import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
-from numpy.typing import NDArray
 from sluice_base.labels import FALSE, TRUE
+from sluice_package.portable.number_text import PLAIN
 from sluice_package.schema import ColumnType
 from typing_extensions import override
 
@@ -44,6 +44,7 @@ SAMPLE_ROWS: Final = 50_000
 _NEIGHBOURS: Final = 250
 """The length of each run of consecutive rows in the sample."""
 _DISTINCT: Final = 2**15
+_NO_VALUES: Final = pa.schema({"value": pa.string(), "count": pa.int64()}).empty_table()
 _EXAMPLES: Final = 50
 _MOSTLY: Final = 0.95
 _MAYBE_MISSING: Final = frozenset(
@@ -97,8 +98,8 @@ class ColumnProfile:
     """The number of distinct values, which is an estimate above 32,768."""
     is_unique: bool
     """No value occurs twice."""
-    values: tuple[tuple[str, int], ...]
-    """The values with their counts, most frequent first, or empty if there are too many."""
+    counts: pa.Table = field(hash=False)
+    """The source of `values`. For a wide table, Python objects would take ten times the memory."""
     minimum: float | None
     maximum: float | None
     length: float
@@ -115,6 +116,12 @@ class ColumnProfile:
     """Whether the column has been chosen as the time of each row."""
     ambiguous: str = ""
     """A cell such as `1.400` among whole numbers, unless the decimal separator is settled."""
+
+    @property
+    def values(self) -> tuple[tuple[str, int], ...]:
+        """The values with their counts, most frequent first, or empty if there are too many."""
+        ordered = self.counts.sort_by([("count", "descending")])
+        return tuple(zip(*ordered.to_pydict().values(), strict=True))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -359,7 +366,7 @@ class _Column:
         elif types.is_integer(cells.type) or types.is_floating(cells.type):
             floats = cells.cast(pa.float64(), safe=False)
             self._stretch(NumberStyle.POINT, floats)
-            whole = types.is_integer(cells.type) or _are_whole(floats.to_pandas())
+            whole = types.is_integer(cells.type) or _are_whole(floats)
             found = ColumnType.INTEGER if whole else ColumnType.FLOAT
         else:
             found = ColumnType.STRING
@@ -367,43 +374,58 @@ class _Column:
         self.typed = ColumnType.FLOAT if len(kept) > 1 else found
 
     def _add_text(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> None:
+        written = cells
+        if not pc.all(_matches(cells, PLAIN)).as_py():  # such numbers are nothing else
+            cells, counts = self._remove_words(cells, counts)
+            written = self._add_non_numbers(cells, counts)
+        if self._texts is None:
+            self._texts = cells.slice(0, _DISTINCT)
+        self._length += int(pc.sum(pc.multiply(pc.utf8_length(cells), counts)).as_py() or 0)
+        self.numbers += NumberEvidence.count(cells, counts)
+        self._codes += _count_codes(cells, counts)
+        self._keep_example(".", r"^[-+]?[1-9][0-9]{0,2}\.[0-9]{3}$", cells)
+        _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
+        for style in NumberStyle:
+            is_ready = written is cells and style is NumberStyle.POINT
+            self._add_numbers(style, cells if is_ready else to_plain_numbers(written, style))
+
+    def _remove_words(
+        self, cells: pa.ChunkedArray, counts: pa.ChunkedArray
+    ) -> tuple[pa.ChunkedArray, pa.ChunkedArray]:
+        """Count the words that may mean a missing value, and return the other cells."""
         lower = pc.utf8_lower(cells)
         known = pa.array(_MAYBE_MISSING | _MISSING_NUMBERS)
         is_word = pc.or_(pc.is_in(cells, value_set=known), pc.is_in(lower, value_set=known))
         for word, count in zip(cells.filter(is_word), counts.filter(is_word), strict=True):
             self._words[word.as_py()] += count.as_py()
-        cells, counts = cells.filter(pc.invert(is_word)), counts.filter(pc.invert(is_word))
-        if self._texts is None:
-            self._texts = cells.slice(0, _DISTINCT)
-        self._length += int(pc.sum(pc.multiply(pc.utf8_length(cells), counts)).as_py() or 0)
-        self.numbers += NumberEvidence.count(cells, counts)
+        return cells.filter(pc.invert(is_word)), counts.filter(pc.invert(is_word))
+
+    def _add_non_numbers(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> pa.ChunkedArray:
+        """Count dates, booleans and other texts, and return the cells that look like numbers."""
         self.dates += DateEvidence.count(cells, counts)
-        self._codes += _count_codes(cells, counts)
         for place, words in enumerate(_BOOLEANS):
             among = pc.is_in(pc.utf8_lower(cells), value_set=pa.array(words))
             self._booleans[place] += int(pc.sum(pc.if_else(among, counts, 0)).as_py() or 0)
-        self._keep_examples(cells, counts)
-
-    def _keep_examples(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> None:
+        self._keep_example(",", r"^[-+]?[1-9][0-9]{0,2},[0-9]{3}$", cells)
+        self._keep_example("/", r"^[0-9]{1,2}[-/][0-9]{1,2}[-/][0-9]{2,4}", cells)
         plain = strip_notation(cells)
         numeric = _matches(plain, r"^[-+]?[0-9.,]*[0-9][0-9.,]*(?:[eE][-+]?[0-9]+)?$")
-        written = cells.filter(numeric)
-        for style in NumberStyle:
-            texts = to_plain_numbers(written, style)
-            cast = pd.to_numeric(texts.to_pandas(), errors="coerce")
-            numbers: pd.Series[float] = cast.astype("float64")
-            self._stretch(style, pa.chunked_array([pa.array(numbers, pa.float64())]))
-            digits: pd.Series[bool] = _matches(texts, "^[-+]?[0-9]+$").to_pandas()
-            self._are_whole[style] &= _are_whole(numbers[~digits])
-        for kind, pattern in (
-            (".", r"^[-+]?[1-9][0-9]{0,2}\.[0-9]{3}$"),
-            (",", r"^[-+]?[1-9][0-9]{0,2},[0-9]{3}$"),
-            ("/", r"^[0-9]{1,2}[-/][0-9]{1,2}[-/][0-9]{2,4}"),
-        ):
-            if kind not in self.examples and len(fit := cells.filter(_matches(cells, pattern))):
-                self.examples[kind] = fit[0].as_py()
         _add_some(self._odd_numbers, cells, counts, pc.invert(numeric))
-        _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
+        return cells.filter(numeric)
+
+    def _keep_example(self, kind: str, pattern: str, cells: pa.ChunkedArray) -> None:
+        if kind not in self.examples and len(fit := cells.filter(_matches(cells, pattern))):
+            self.examples[kind] = fit[0].as_py()
+
+    def _add_numbers(self, style: NumberStyle, texts: pa.ChunkedArray) -> None:
+        try:
+            numbers = texts.cast(pa.float64())
+        except pa.ArrowInvalid:
+            numbers = pc.if_else(_matches(texts, PLAIN), texts, None).cast(pa.float64())
+        self._stretch(style, numbers)
+        if self._are_whole[style]:
+            are_digits = pc.ascii_is_decimal(pc.ascii_ltrim(texts, "-+"))
+            self._are_whole[style] = _are_whole(numbers.filter(pc.invert(are_digits)))
 
     def _stretch(self, style: NumberStyle, numbers: pa.ChunkedArray) -> None:
         if pa.types.is_floating(numbers.type):
@@ -462,7 +484,7 @@ class _Column:
     @property
     def holds_codes(self) -> bool:
         """Whether the cells other than `NA` are all codes of two capital letters."""
-        others = {value for value, _ in self._distinct.most_common()} - {_NAMIBIA}
+        others = set(self._distinct.texts["value"].to_pylist()) - {_NAMIBIA}
         return len(others) >= _LEAST_CODES and all(
             re.fullmatch("[A-Z]{2}", value) for value in others
         )
@@ -481,6 +503,9 @@ class _Column:
         words = {word: count for word, count in self._words.items() if word in missing}
         is_number = kind in {ColumnType.INTEGER, ColumnType.FLOAT} and low <= high
         cells = self._rows - self._missing - sum(words.values())
+        counts = self._distinct.texts
+        if words:
+            counts = counts.filter(pc.invert(pc.is_in(counts["value"], pa.array(list(words)))))
         return ColumnProfile(
             name=self.name,
             type=kind,
@@ -488,7 +513,7 @@ class _Column:
             missing=self._missing + sum(words.values()),
             distinct=self._distinct.estimate - len(words),
             is_unique=self._distinct.is_unique,
-            values=tuple(item for item in self._distinct.most_common() if item[0] not in words),
+            counts=counts,
             minimum=float(low) if is_number else None,
             maximum=float(high) if is_number else None,
             length=self._length / max(1, cells),
@@ -504,45 +529,48 @@ class _DistinctValues:
 
     def __init__(self) -> None:
         self._bits = 0
-        self._counts = dict[int, int]()
-        self._values = Counter[str]()
+        self._hashes = _NO_VALUES.cast(pa.schema({"value": pa.uint64(), "count": pa.int64()}))
+        self.texts = _NO_VALUES
+        """All values with their counts, or nothing if there were too many."""
 
     def add(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> None:
         """Add distinct values with their counts."""
         # Python's types cannot hold every date
         plain = to_ticks(cells) if pa.types.is_temporal(cells.type) else cells
         hashes = pd.util.hash_array(np.asarray(plain.to_pandas()), categorize=False)
-        while (kept := (hashes & np.uint64((1 << self._bits) - 1)) == 0).sum() > _DISTINCT:
-            self._halve()
-        numbers: NDArray[Any] = counts.to_numpy()
-        for key, count in zip(hashes[kept].tolist(), numbers[kept].tolist(), strict=True):
-            self._counts[key] = self._counts.get(key, 0) + count
-        while len(self._counts) > _DISTINCT:
-            self._halve()
-        if len(self._values) <= _DISTINCT and len(cells) <= _DISTINCT and self._bits == 0:
-            texts = (
-                format_times(cells) if is_time(cells.type) else cells.cast(pa.string())
-            ).to_pylist()
-            self._values.update(dict(zip(texts, numbers.tolist(), strict=True)))
+        added = self._sample(pa.table({"value": hashes, "count": counts}))
+        self._hashes = _add_counts(self._hashes, added)
+        while len(self._hashes) > _DISTINCT:
+            self._bits += 1
+            self._hashes, self.texts = self._sample(self._hashes), _NO_VALUES
+        if self._bits == 0:
+            texts = format_times(cells) if is_time(cells.type) else cells.cast(pa.string())
+            self.texts = _add_counts(
+                self.texts, pa.table([texts, counts], schema=self.texts.schema)
+            )
 
-    def _halve(self) -> None:
-        self._bits += 1
-        mask = (1 << self._bits) - 1
-        self._counts = {key: n for key, n in self._counts.items() if key & mask == 0}
+    def _sample(self, hashes: pa.Table) -> pa.Table:
+        return hashes.filter(hashes["value"].to_numpy() & np.uint64((1 << self._bits) - 1) == 0)
 
     @property
     def estimate(self) -> int:
         """The estimated number of distinct values, which is exact up to `_DISTINCT`."""
-        return len(self._counts) << self._bits
+        return len(self._hashes) << self._bits
 
     @property
     def is_unique(self) -> bool:
         """Whether no value of the sample occurs twice."""
-        return all(count == 1 for count in self._counts.values())
+        return bool((self._hashes["count"].to_numpy() == 1).all())
 
-    def most_common(self) -> list[tuple[str, int]]:
-        """Return all values with their counts, or nothing if there were too many."""
-        return self._values.most_common() if self._bits == 0 else []
+
+def _add_counts(known: pa.Table, added: pa.Table) -> pa.Table:
+    """Add the counts of distinct values, and keep the order of their first occurrence."""
+    if not len(known):
+        return added
+    both = pa.concat_tables([known, added])
+    codes = both["value"].combine_chunks().dictionary_encode(null_encoding="encode")
+    counts = np.bincount(codes.indices.to_numpy(), both["count"].to_numpy()).astype(np.int64)
+    return pa.table({"value": codes.dictionary, "count": counts})
 
 
 def _state_layout(file: TableFile, stated: TableFormat) -> TableFormat:
@@ -661,10 +689,11 @@ def _clean(sample: pa.Table, written: TableFormat) -> pa.Table:
     return pa.Table.from_arrays(columns, names=sample.column_names)
 
 
-def _are_whole(numbers: "pd.Series[float]") -> bool:
+def _are_whole(numbers: pa.ChunkedArray) -> bool:
     """Return whether all non-missing values are integers that floats represent exactly."""
-    known = numbers.dropna()
-    return bool(((known % 1 == 0) & (known.abs() < EXACT_FLOAT)).all())
+    cells = numbers.to_numpy()
+    known = cells[~np.isnan(cells)]
+    return bool(((np.floor(known) == known) & (np.abs(known) < EXACT_FLOAT)).all())
 
 
 def _count_codes(cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> int:
