@@ -55,7 +55,7 @@ def test_a_model_is_registered_if_it_meets_the_requirements_and_retraining_is_re
     report = carry_out(Request(uri="models:/tumours@challenger"), options)
     assert find_descendants(os.getpid()) <= before
 
-    assert told["compilation"] in shown.getvalue()
+    assert told["compilation"] not in shown.getvalue()
     assert_message(told["compilation"], "ONNX", 171, mask=[r"\b(?!171\b)\d[\d,.e-]*"])
     assert_message(next(line for line in shown.getvalue().splitlines() if "onnx" in line), 20, 1)
     assert "  <= 100000\n" in shown.getvalue()

@@ -23,6 +23,7 @@ def import_and_print(
     if len(dict(filled)) < len(filled):
         raise typer.BadParameter(NAMED_TWICE)
     typed |= {name: _split(typed[name]) for name in _LISTS}
+    verbose = typed.pop("verbose")
     typed["code"] = tuple(typed["code"] or ())
     typed["costs"] = dict(parse_pairs(typed["costs"], "--cost", "ERROR")) or None
     typed["trained_until"] = parse_range(None, typed["trained_until"], UTC)[1]
@@ -39,7 +40,8 @@ def import_and_print(
     if output is Output.JSON:
         print_json(outcome.to_dict())
         return
-    for line in outcome.describe():
+    details = [outcome.to_dict()["compilation"]] if verbose else []
+    for line in (*details, *outcome.describe()):
         console.print(line, markup=False, emoji=False, soft_wrap=True)
 
 

@@ -8,7 +8,7 @@ prediction decides: a number is compared by rule 3, and anything else as text.
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from decimal import Decimal
 from difflib import SequenceMatcher
 from functools import cached_property, lru_cache
@@ -27,6 +27,7 @@ from sluice_ledger.records import Target, canonical_text
 _MIN_RENAMED = 5
 _MIN_MISSPELT, _ALIKE = 0.05, 0.8
 """A class has a second spelling if this share of its labels has a name that is this similar."""
+_CLASSES = "; its classes are "
 _SHOWN = 20
 """Maximum number of classes listed in a message."""
 
@@ -146,9 +147,16 @@ def refusal_reason(label: str, parsers: Iterable[LabelParser | None]) -> str:
     classes = tuple(dict.fromkeys(text for one in asked if one for text in one.classes))
     if not classes:
         return f"label {label!r} {explain_no_number(label)}"
-    return (
-        f"label {label!r} is not a class of the model; its classes are {_format_classes(classes)}"
-    )
+    return f"label {label!r} is not a class of the model{_CLASSES}{_format_classes(classes)}"
+
+
+def list_classes_once(reasons: Iterable[str]) -> Iterator[str]:
+    """Yield the reasons for refusals, with each list of classes only in the first that has it."""
+    shown = set[str]()
+    for reason in reasons:
+        problem, _, classes = reason.partition(_CLASSES)
+        yield problem if classes and classes in shown else reason
+        shown.add(classes)
 
 
 def is_unknown_class(label: str, parsers: Iterable[LabelParser | None]) -> bool:

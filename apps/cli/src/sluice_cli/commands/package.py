@@ -222,6 +222,9 @@ def make_package(  # noqa: PLR0913 - each is an option of the command
         ),
     ] = "",
     workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="also show whether it was compiled to ONNX")
+    ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Package a model that was trained outside Sluice, or verify, sign or export a package.

@@ -9,6 +9,7 @@ from typing import TypeVar
 from sluice_base.text import Text, join_texts
 from sluice_ledger.batch import BatchResult, Contradiction, explain_expiry
 from sluice_ledger.errors import LedgerError, Refusal, StoreError
+from sluice_ledger.label_parser import list_classes_once
 from sluice_ledger.records import KpiEvent, Label
 from sluice_ledger.scopes import AMBIGUOUS
 
@@ -238,12 +239,13 @@ class _Refusals:
 
     def format(self, what: str, total: int) -> str:
         """List the rejected records. If there are many, list each reason once."""
-        lines = list(self._first)
+        lines = self._first
         if self.count > MAX_SHOWN:
             lines = [
                 f"{first}{f' and {count - 1:,} more' if count > 1 else ''}: {reason}"
                 for reason, (first, count) in self._reasons.items()
             ]
+        lines = list(list_classes_once(lines))
         if more := self.count - sum(count for _, count in self._reasons.values()):
             lines.append(f"and {more:,} more")
         if self.count == total:

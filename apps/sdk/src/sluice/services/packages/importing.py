@@ -422,7 +422,6 @@ def _describe(made: Imported, package: ModelPackage, options: ImportSettings) ->
             "training rows: unknown; pass {--training-data TABLE} or {--trained-until DATE} so that"
             " a backtest can prove safety"
         )
-    yield made.compilation.describe()
 
 
 def _format_next_step(

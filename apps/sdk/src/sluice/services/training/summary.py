@@ -54,7 +54,6 @@ def summarize(
         result.signed_by and f"signed with the key {result.signed_by[:SHORT_ID]}",
         _format_metrics(result),
         result.champion and f"champion: {result.champion.describe()}",
-        result.compilation,
         result.serving and format_serving(result.serving),
         *(f"warning: {warning}" for warning in warnings),
         result.dropped and _format_dropped(result.dropped),
