@@ -8,8 +8,13 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import sluice
 from sklearn.datasets import load_breast_cancer
+from sklearn.linear_model import LogisticRegression
+from sklearn.pipeline import make_pipeline
+from sklearn.preprocessing import FunctionTransformer
 from sluice._helper import SHARED
 from sluice.services.messages.notices import Listener, listen
+from sluice_package.package import ModelPackage
+from sluice_package.predictor import load_predictor
 from sluice_pipelines.child_processes import find_descendants
 from support.eventually import eventually
 
@@ -138,3 +143,18 @@ def test_an_interrupt_stops_all_steps_and_registers_nothing(first, client):
 
     eventually(lambda: not started & find_descendants(1), within=10)
     assert len(client.runs()) == runs
+
+
+@pytest.mark.slow
+def test_a_pipeline_is_packaged_and_saved_with_its_code(workspace, tmp_path):
+    inputs = ROWS.drop(columns="Benign")
+    pipeline = make_pipeline(FunctionTransformer(lambda rows: rows**0.5), LogisticRegression())
+
+    run = sluice.train(ROWS, target="Benign", name="own", estimator=pipeline, workspace=workspace)
+
+    again = sluice.train(run.save_project(tmp_path), workspace=tmp_path / "build")
+    (package,) = (tmp_path / "build").rglob("artifacts/package/MLmodel")
+    found = load_predictor(ModelPackage.open(package.parent)).predict(inputs).probabilities
+    assert found == pytest.approx(pipeline.fit(inputs, ROWS["Benign"]).predict_proba(inputs))
+    assert (again.estimator, again.metrics) == ("training_code.build_estimator", run.metrics)
+    assert "lambda rows" in (tmp_path / "training_code.py").read_text()

@@ -9,7 +9,6 @@ import pyarrow as pa
 import pytest
 import sluice
 from sklearn.ensemble import RandomForestClassifier
-from sklearn.pipeline import make_pipeline
 from sluice._training_request import Table, describe_estimator, locate_data
 from sluice.services.training.project_text import (
     infer_text,
@@ -118,7 +117,8 @@ def test_a_file_and_its_data_frame_have_the_same_classes(cells, classes, tmp_pat
         ("sluice.yaml", {}, "ConflictingArguments", "`target`"),
         (ROWS, {"params": [1]}, "InvalidType", "`params`"),
         (ROWS, {"params": {"C": np.inf}}, "InvalidType", "params.C"),
-        (ROWS, {"estimator": make_pipeline(RandomForestClassifier())}, "InvalidType", "Pipeline"),
+        (ROWS, {"estimator": 3}, "InvalidType", "Pipeline"),
+        (ROWS, {"sample_weight": "age"}, "ConflictingArguments", "`sample_weight`"),
         (ROWS, {"estimator": "a.B", "config": {"estimator": {}}}, "ConflictingArguments", "both"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",

@@ -116,7 +116,7 @@ def describe_estimator(estimator: Any) -> dict[str, Any] | None:
         if callable(estimator) and kind is not estimator and not hasattr(kind, "state_dict"):
             return None
         raise InvalidInputError(
-            f"`estimator` is a {kind.__name__}",
+            f"`estimator` has the type {kind.__name__}",
             hint="pass a scikit-learn object such as RandomForestClassifier() or a Pipeline, or a"
             " function that takes the training rows and returns a model",
             code="InvalidType",

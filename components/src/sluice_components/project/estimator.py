@@ -10,10 +10,12 @@ from pydantic import (
     BeforeValidator,
     Field,
     SerializationInfo,
+    ValidationError,
     field_serializer,
     field_validator,
     model_validator,
 )
+from pydantic_core import InitErrorDetails
 from sluice_base.errors import InvalidValueError
 
 from sluice_components.project.field_types import (
@@ -84,7 +86,8 @@ class Estimator(Section):
     @model_validator(mode="after")
     def _has_one_kind(self) -> Self:
         if not (self.class_ or self.function):
-            raise InvalidValueError("the key 'class' is missing", code="MissingField")
+            missing = InitErrorDetails(type="missing", loc=("class",), input={})
+            raise ValidationError.from_exception_data("Estimator", [missing])
         if self.class_ and self.function:
             raise InvalidValueError("set only `class` or `function`", code="ConflictingFields")
         if self.class_ and (self.sample_weight or self.groups or self.dtypes):

@@ -238,6 +238,9 @@ def train(  # noqa: PLR0913, PLR0917 - each is an option of the command
     no_wait: Annotated[
         bool, typer.Option("--no-wait", help="in a cluster: return once the run has started")
     ] = False,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="also show whether it was compiled to ONNX")
+    ] = False,
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Run the training pipeline locally or in a cluster, and register the model.
@@ -272,6 +275,8 @@ def train(  # noqa: PLR0913, PLR0917 - each is an option of the command
         result = train_with_progress(file, workspace, progress_console)
     if output is Output.JSON:
         print_json(result)
+    elif verbose and result.get("compilation"):
+        typer.echo(result["compilation"])
 
 
 def _check_options(modes: tuple[bool, ...], *, run: str, can_follow: bool) -> None:
