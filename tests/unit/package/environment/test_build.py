@@ -141,3 +141,17 @@ def test_a_project_provides_its_index_but_not_its_versions(tmp_path, monkeypatch
     monkeypatch.delenv("UV_DEFAULT_INDEX")
     monkeypatch.chdir(tmp_path / inside)
     assert FIRST.compare(build_environment(FIRST)) == []
+
+
+def test_the_public_build_stands_in_for_a_local_version_that_no_index_has():
+    wanted = Requirements.parse(sys.version, ["scalekit==1+cpu"])
+    python = build_environment(wanted)
+    assert wanted.compare(python) == []
+    assert build_environment(wanted) == python
+
+
+def test_a_local_version_is_preferred_and_differs_from_other_builds(tmp_path):
+    publish(tmp_path, "scalekit", "1+cpu", "absent; python_version < '3'")
+    python = build_environment(Requirements.parse(sys.version, ["scalekit==1+cpu"]))
+    other = Requirements.parse(sys.version, ["scalekit==1+gpu"])
+    assert other.compare(python) == ["scalekit 1+gpu (installed: 1+cpu)"]

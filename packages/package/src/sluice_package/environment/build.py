@@ -3,7 +3,9 @@
 An image is built with `python -m sluice_package.environment.build PYTHON_VERSION FILE`.
 """
 
+import logging
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -24,6 +26,7 @@ from sluice_package.environment.uv_project import ignore_version_rules
 from sluice_package.errors import PackageError
 
 _MAX_CAUSE = 600
+_NO_SOLUTION = "No solution found"
 _VERSION_VARIABLES = frozenset({"UV_OVERRIDE", "UV_CONSTRAINT", "UV_EXCLUDE"})
 _HINTS = {
     "venv": "add the model's version of Python to PATH, or let uv download it"
@@ -62,12 +65,28 @@ def build_environment(
 
 
 def _install(pins: str, *options: str) -> None:
+    """Install the pins. Without an index that has `torch==2.5.1+cpu`, use `torch==2.5.1`."""
+    try:
+        _install_exactly(pins, *options)
+    except PackageError as error:
+        labelled = [pin for pin in pins.split() if "+" in pin]
+        if not labelled or _NO_SOLUTION not in error.problem:
+            raise
+        _install_exactly(re.sub(r"\+.*", "", pins), *options)
+        logging.getLogger(__name__).warning(
+            "Installed the public builds instead of %s. To get the same builds, set UV_INDEX or"
+            " UV_TORCH_BACKEND.",
+            ", ".join(labelled),
+        )
+
+
+def _install_exactly(pins: str, *options: str) -> None:
     # Building a source distribution would run its code.
     words = ("pip", "install", "--only-binary=:all:", *options, *pins.split())
     try:
         _run_uv(*words)
     except PackageError as error:
-        if "No solution found" not in error.problem:
+        if _NO_SOLUTION not in error.problem:
             raise
         # pip lets an environment violate the version ranges of its libraries. Overriding them is
         # a last resort, because they also select the libraries that are not pinned.

@@ -68,8 +68,13 @@ class Requirements:
         return [
             f"{name} {wanted} (installed: {found.get(name, 'none')})"
             for name, wanted in {"python": self.python, **self.versions}.items()
-            if found.get(name) != wanted
+            if not _is_same_release(found.get(name, ""), wanted)
         ]
+
+
+def _is_same_release(one: str, other: str) -> bool:
+    """Accept the public build for one such as `2.5.1+cpu`, which the self-check then tests."""
+    return one == other.partition("+")[0] or other in {one, one.partition("+")[0]}
 
 
 def _invalid_requirements_error(problem: str) -> PackageError:

@@ -27,6 +27,12 @@ FROM ${{BASE_IMAGE}}
 USER 0
 ARG PIP_INDEX_URL
 ARG UV_DEFAULT_INDEX
+# Where a build such as torch==2.5.1+cpu comes from. Without these, the public build is installed.
+ARG UV_INDEX
+ARG UV_INDEX_STRATEGY
+ARG UV_TORCH_BACKEND
+# A page, or a folder in the base image, with wheels that no index has.
+ARG UV_FIND_LINKS
 ARG UV_PYTHON_INSTALL_MIRROR
 # Without this, uv ignores the certificate authorities that were added to the base image.
 ARG SSL_CERT_FILE=/etc/ssl/certs/ca-certificates.crt
