@@ -22,6 +22,7 @@ def describe_row_use(project: Project, *, kept: int, train: int, holdout: int) -
         f"without {target}": any(one.nullable for one in project.columns if one.name == target),
         "outside the window": project.window is not None,
         "in the gap of the split": isinstance(split, TemporalSplit) and bool(split.gap),
+        "dropped by a step": project.filters_training_rows,
     }
     why = " or ".join(reason for reason, applies in reasons.items() if applies)
     if project.reserve:
@@ -43,6 +44,7 @@ def summarize_rows(data: Mapping[str, Any]) -> str:
         counts |= {"added": reviewed.rows, "left_out": sum(reviewed.left_out.values())}
     words = {
         "source_rows": "rows read",
+        "filtered_rows": "dropped by steps",
         "quarantined_rows": "quarantined",
         "training_rows": "for training",
         "sampled": "of them sampled for the fit",

@@ -4,6 +4,7 @@ import json
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
+from sluice_components.own_code.plan import plan_step
 from sluice_components.parameter import pack, unpack
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.estimator import Tune
@@ -27,6 +28,9 @@ class TaskArguments(NamedTuple):
     """Empty without a search."""
     demands: dict[str, Any]
     project: dict[str, Any]
+    refit: dict[str, Any]
+    recipe: dict[str, Any]
+    """The project without the own code that `evaluate` does not depend on."""
 
     def format_history(self) -> dict[str, Any]:
         """Return the arguments with which `evaluate` also validates at rolling origins.
@@ -36,23 +40,33 @@ class TaskArguments(NamedTuple):
         demands = {
             k: v for k, v in unpack(self.demands).items() if k not in {"features", "numeric"}
         }
-        texts = {"split": json.dumps(self.plan), "project": json.dumps(self.project)}
+        texts = {"split": json.dumps(self.plan), "project": json.dumps(self.recipe)}
         return {"demands": pack(demands), **texts}
 
 
 def build_arguments(project: Project) -> TaskArguments:
     """Return the arguments of each task."""
-    whole = as_parameter(project)
+    whole = _describe_recipe(project)
     target = project.target.name
     # Only `split` receives the sample size, so that a change does not read the sources again.
     limits = dict(whole.get("engine", {}))
     sample = {"sample": limits.pop("sample")} if "sample" in limits else {}
     engine = [{"engine": limits}] if "engine" in whole else []
+    train = (
+        _select_sections(whole, "features", "estimator", "seed")
+        | {"target": target}
+        | ({"task": project.task.value} if project.estimator.function else {})
+        | _ask_for_intervals(project)
+        | _ask_for_threshold(project)
+        | _ask_for_detected_class(project)
+        | (_name_owner(project) if project.features.select else {})
+    )
+    steps = [plan_step(project, step) for step in project.steps if step.after == "split"]
     return TaskArguments(
         ingest={
             "source": pack(whole["source"]),
             "joins": pack([*whole["joins"], *_list_views(whole), *engine]),
-            "schema": pack(whole["schema"]),
+            "schema": pack([one for one in whole["schema"] if one["name"] not in project.computed]),
         },
         validate={
             "schema": pack([*whole["schema"], *_list_table_rules(project)]),
@@ -64,14 +78,8 @@ def build_arguments(project: Project) -> TaskArguments:
             | sample
             | _plan_reserve(project)
         ),
-        train=pack(
-            _select_sections(whole, "features", "estimator", "seed")
-            | {"target": target}
-            | _ask_for_intervals(project)
-            | _ask_for_threshold(project)
-            | _ask_for_detected_class(project)
-            | (_name_owner(project) if project.features.select else {})
-        ),
+        train=pack(train),
+        refit=pack(train | ({"steps": steps} if steps else {})),
         search=pack(_ask_for_search(project)),
         demands=pack(
             {"acceptance": _list_rules(project, on_serving=False)}
@@ -90,8 +98,21 @@ def build_arguments(project: Project) -> TaskArguments:
             | _name_replaced(project)
             | _select_sections(whole["source"], "timezone")
         ),
-        project=pack(whole),
+        project=pack(as_parameter(project)),
+        recipe=pack(whole),
     )
+
+
+def _describe_recipe(project: Project) -> dict[str, Any]:
+    """Return the sections in a form that editing an own check or a comment leaves unchanged."""
+    whole = as_parameter(project)
+    whole.get("checks", {}).pop("own", None)
+    whole.pop("steps", None)
+    if steps := [one for one in project.steps if one.after != "evaluate"]:
+        whole["steps"] = [as_parameter(one) | {"files": one.normalize_files()} for one in steps]
+    if function := project.estimator.function:
+        whole["estimator"]["function"] = as_parameter(function.prune())
+    return whole
 
 
 def _plan_reserve(project: Project) -> dict[str, Any]:
@@ -127,9 +148,14 @@ def _ask_for_search(project: Project) -> dict[str, Any]:
     usual = RegressionMetric.R2 if project.task is Task.REGRESSION else Metric.ROC_AUC
     if infer_quantile(project.estimator.class_, project.estimator.parameters):
         usual = RegressionMetric.PINBALL_LOSS
+    custom: dict[str, Any] = {}
+    if project.objective and project.objective.loss:
+        usual = Metric.CUSTOM_LOSS
+        loss = {"expression": project.objective.loss, "positive": project.output_rule.positive}
+        custom = {"loss": loss, "is_numeric": project.task is Task.REGRESSION}
     tune = tune.model_copy(update={"metric": tune.metric or usual})
     search = {"tune": as_parameter(tune)} | _format_output_rule(project.output_rule)
-    return search | _describe_folds(project)
+    return search | custom | _describe_folds(project)
 
 
 def _ask_for_threshold(project: Project) -> dict[str, Any]:

@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import Any
 
 from sluice_components.artifacts import Artifact, ClassificationMetrics, Metrics
-from sluice_components.environment import OUR_SOURCE, digest_json, environment, source_digest
-from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.project.config import Project
 
 from sluice_pipelines.step_call import Values, decode_values, encode_values
@@ -22,11 +20,15 @@ from sluice_pipelines.step_call import Values, decode_values, encode_values
 
 def content_key(project: Project, base: Path | str) -> str:
     """Return a SHA-256 of the sources (even missing ones), Sluice's code and the environment."""
-    return digest_json(
+    # `sluice gc` and `sluice erase` use this module, and these imports are slow.
+    from sluice_components import environment  # noqa: PLC0415
+    from sluice_components.ingest.fingerprint import content_digests  # noqa: PLC0415
+
+    return environment.digest_json(
         {
             "sources": content_digests(base, project.sources),
-            "code": source_digest((*OUR_SOURCE, "sluice_pipelines")),
-            "environment": environment()["digest"],
+            "code": environment.source_digest((*environment.OUR_SOURCE, "sluice_pipelines")),
+            "environment": environment.environment()["digest"],
         }
     )
 

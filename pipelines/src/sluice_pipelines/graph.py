@@ -4,7 +4,7 @@
 """
 
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias
 
@@ -52,6 +52,10 @@ class Task:
     """Whether the outputs of an earlier call with the same arguments may be reused."""
     variables: Mapping[str, str] = field(default_factory=dict)
     """Environment variables."""
+    unkeyed: frozenset[str] = frozenset()
+    """The arguments that the cache ignores, because another argument has their digest."""
+    after: frozenset[str] = frozenset()
+    """The tasks that must succeed first, although it reads none of their outputs."""
 
     def __getitem__(self, output: str) -> TaskOutput:
         """Refer to an artifact that the task writes."""
@@ -64,8 +68,9 @@ class Task:
 
     @property
     def dependencies(self) -> frozenset[str]:
-        """The names of the tasks whose outputs this task reads."""
-        return frozenset(one.task for one in self.arguments.values() if isinstance(one, TaskOutput))
+        """The names of the tasks that this task waits for."""
+        read = (one.task for one in self.arguments.values() if isinstance(one, TaskOutput))
+        return self.after.union(read)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -102,6 +107,9 @@ class TaskList:
         *,
         is_cached: bool = True,
         variables: Mapping[str, str] | None = None,
+        name: str = "",
+        unkeyed: Iterable[str] = (),
+        after: Iterable[str] = (),
     ) -> Task:
         """Append a task. Further tasks of the same step are numbered from 2, as in Kubeflow.
 
@@ -111,11 +119,13 @@ class TaskList:
         _check_arguments(step, arguments)
         earlier = sum(task.step is step for task in self.tasks)
         task = Task(
-            name=step.__name__.replace("_", "-") + (f"-{earlier + 1}" if earlier else ""),
+            name=name or step.__name__.replace("_", "-") + (f"-{earlier + 1}" if earlier else ""),
             step=step,
             arguments=arguments,
             is_cached=is_cached,
             variables=variables or {},
+            unkeyed=frozenset(unkeyed),
+            after=frozenset(after),
         )
         self.tasks += (task,)
         return task

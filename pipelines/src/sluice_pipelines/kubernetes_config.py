@@ -7,6 +7,7 @@ from kfp import kubernetes
 from sluice_components.notify.stage import WEBHOOK
 from sluice_components.predict.job import LEDGER_NAMESPACE, LEDGER_URL
 from sluice_components.privacy.plan import KEY_VARIABLE, PrivacyPlan
+from sluice_components.register.publish import PUBLISHER_URL
 from sluice_components.register.signatures import SIGNING_KEY
 from sluice_components.registry_address import REGISTRY_URI, TRACKING_URI
 from sluice_features.online import STORE_VARIABLE
@@ -58,7 +59,7 @@ def configure_task(
         limits: The resources and retries, for a step that `settings.steps` does not have.
     """
     limits = limits or settings.step(step)
-    task.set_container_image(settings.image)
+    task.set_container_image(limits.image or settings.image)
     _set_resources(task, limits)
     _set_timeout_and_retries(task, limits)
     _set_environment(task, step, settings)
@@ -95,7 +96,8 @@ def secret_keys(step: str) -> tuple[str, ...]:
 def config_map_keys(step: str) -> tuple[str, ...]:
     """Return the ConfigMap keys that a step receives."""
     ledger = (LEDGER_URL, LEDGER_NAMESPACE) if step in LEDGER_STEPS else ()
-    return (*_select_keys(step, S3_ADDRESSES, MLFLOW_ADDRESSES), *ledger)
+    publisher = (PUBLISHER_URL,) if step == "register" else ()
+    return (*_select_keys(step, S3_ADDRESSES, MLFLOW_ADDRESSES), *ledger, *publisher)
 
 
 def _select_keys(step: str, store: tuple[str, ...], registry: tuple[str, ...]) -> tuple[str, ...]:

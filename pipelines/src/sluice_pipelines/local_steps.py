@@ -3,6 +3,7 @@
 import contextlib
 import io
 import json
+import re
 import signal
 import traceback
 from collections.abc import Callable, Mapping, Sequence
@@ -22,6 +23,8 @@ REGISTRY_STEPS: Final = frozenset({"champion", "register"})
 them itself, and so keep its connection to the registry and MLflow's compiled queries."""
 SHORT_PAUSES: Final = (1.0, 3.0)
 """Seconds before each retry while a user is waiting."""
+_WATCHDOG: Final = re.compile(r"Timeout \([\d:.]+\)!")
+"""What `faulthandler` prints before it ends a step whose function cannot be interrupted."""
 
 
 class LocalSteps:
@@ -82,6 +85,9 @@ class _Output:
                 may_pass, *described = json.loads(line.removeprefix(FAILURE_MARK))
                 self.failure = replace(explain_exception(*described), is_permanent=not may_pass)
                 return
+        if _WATCHDOG.fullmatch(line.strip()):
+            message = "was stopped because its function ran past its `timeout`"
+            self.failure = StepFailure(message, code="StepFailed", is_permanent=True)
         self.last_line = line.strip() or self.last_line
         self._show(line.rstrip("\n"))
 

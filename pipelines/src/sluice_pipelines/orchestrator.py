@@ -155,7 +155,8 @@ class _Run:
 
     def _run_task(self, task: Task) -> None:
         arguments = {name: self.resolve(value) for name, value in task.arguments.items()}
-        key = self.cache.build_key(task.name, self.executor.describe(task), arguments)
+        keyed = {name: value for name, value in arguments.items() if name not in task.unkeyed}
+        key = self.cache.build_key(task.name, self.executor.describe(task), keyed)
         if task.is_cached and (known := self.cache.find(key)) is not None:
             self.outputs[task.name] = known
             self.log.change(task.name, StepState.REUSED)

@@ -52,7 +52,10 @@ def format_rows(
 ) -> str:
     """Format how the rows were used and, with `has_files`, the paths of the reports."""
     rows, (sample, refit) = result.rows, read_samples(result)
-    lines = [f"{rows.read:,} rows read, {rows.kept:,} kept, {rows.quarantined:,} quarantined"]
+    read = f"{rows.read:,} rows read" + f", {rows.filtered:,} dropped by steps" * bool(
+        rows.filtered
+    )
+    lines = [f"{read}, {rows.kept:,} kept, {rows.quarantined:,} quarantined"]
     if rows.quarantined:
         lines = [f"{lines[0]}: {rows.reasons}", *[str(result.quarantine)] * has_files]
     if project is not None:

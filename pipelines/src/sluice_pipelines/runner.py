@@ -42,13 +42,15 @@ __all__ = ["RowCounts", "TrainingResult", "Workspace", "build_result", "run_loca
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RowCounts:
-    """Row counts for a source. `read` always equals `kept` plus `quarantined`."""
+    """Row counts for a source. `read` equals `kept` plus `quarantined` plus `filtered`."""
 
     read: int
     kept: int
     quarantined: int
     reasons: str
     """The most common quarantine reasons with counts and examples, or empty if there are none."""
+    filtered: int = 0
+    """The rows that own steps dropped before validation."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,7 +69,10 @@ class TrainingResult:
     metrics: Mapping[str, float]
     """The hold-out metrics, starting with those used in acceptance rules."""
     artifacts: Mapping[str, Path]
-    """`report` (HTML), `verdict` (Markdown), `quarantine`, `train` and `holdout` (Parquet)."""
+    """`report` (HTML), `verdict` (Markdown), `quarantine`, `train` and `holdout` (Parquet).
+
+    The table of each own step is included under its task name.
+    """
     rows: RowCounts
     """The numbers of source rows that were read, kept and quarantined."""
     report: Path
@@ -214,6 +219,12 @@ def build_result(
     raw = run.task_outputs["ingest"]["raw"].metadata
     refit_rows = outputs["package"].metadata.get("refit_rows")
     unsigned = [facts["warning"]] if "warning" in facts else []
+    own = {name: one["table"] for name, one in run.task_outputs.items() if "table" in one}
+    computed = [one.metadata["warning"] for one in own.values() if "warning" in one.metadata]
+    tables = {name: Path(one.path) for name, one in own.items()}
+    for name, table in own.items():
+        if table.metadata["is_final"] and not indexed:  # `sluice erase` would miss the copy
+            tables[name] = shutil.copyfile(table.path, folder / f"{name}.parquet")
     files = ("report", "verdict", "quarantine", "train", "holdout")
     return TrainingResult(
         model_name=facts["name"],
@@ -223,14 +234,14 @@ def build_result(
         digest=facts["digest"],
         source=facts["source"],
         metrics=_sort_metrics(outputs["metrics"].metadata, told.get("metrics", ())),
-        artifacts={name: Path(outputs[name].path) for name in files},
-        rows=_count_rows(outputs["quarantine"].metadata),
+        artifacts={name: Path(outputs[name].path) for name in files} | tables,
+        rows=_count_rows(int(raw["rows"]), outputs["quarantine"].metadata),
         report=report,
         quarantine=quarantine,
         seconds={step.name: step.seconds for step in run.steps},
         log=run.log,
         baseline=dict(told.get("baseline", {})),
-        warnings=(*raw.get("warnings", ()), *told.get("warnings", ()), *unsigned),
+        warnings=(*raw.get("warnings", ()), *computed, *told.get("warnings", ()), *unsigned),
         dropped=tuple(told.get("dropped", ())),
         compilation=outputs["package"].metadata.get("compilation", ""),
         serving=unpack_report(ServingReport, facts.get("serving")),
@@ -246,9 +257,10 @@ def _sort_metrics(metrics: Mapping[str, float], order: Iterable[str]) -> dict[st
     return {name: metrics[name] for name in dict.fromkeys([*order, *metrics]) if name in metrics}
 
 
-def _count_rows(facts: Mapping[str, Any]) -> RowCounts:
+def _count_rows(read: int, facts: Mapping[str, Any]) -> RowCounts:
     return RowCounts(
-        read=int(facts["rows"]),
+        read=read,
+        filtered=read - int(facts["rows"]),
         kept=int(facts["clean"]),
         quarantined=int(facts["quarantined"]),
         reasons=format_reasons(facts["reasons"], facts["examples"]),

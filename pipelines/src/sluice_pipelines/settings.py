@@ -58,6 +58,8 @@ class StepSettings(Section):
     """Time limit for each attempt."""
     parallel: int = Field(default=4, ge=1, le=MOST_PARALLEL)
     """For `tune` only: the maximum number of parallel steps that share a search's trials."""
+    image: Annotated[str, AfterValidator(require_fixed_image)] | None = None
+    """Image of this step, if it needs other libraries. Build it from Sluice's image."""
 
 
 class Notification(Section):
@@ -120,11 +122,14 @@ class ClusterSettings(Section):
     deploy: Deployment | None = None
     """What to deploy after registration. If omitted, nothing is deployed."""
     steps: dict[str, StepSettings] = Field(default_factory=dict)
-    """Resources, timeouts and retries by step. Omitted steps use their defaults."""
+    """Resources, timeouts and retries by step. Omitted steps use their defaults.
+
+    Your own steps and checks have names such as `step-drop-returns` and `check-margin`.
+    """
 
     @model_validator(mode="after")
     def _known_steps(self) -> "ClusterSettings":
-        unknown = sorted(set(self.steps) - set(STEPS))
+        unknown = sorted(name for name in self.steps if name not in STEPS and not is_own_task(name))
         if unknown:
             raise InvalidValueError(
                 f"steps: {unknown[0]!r} is not one of {', '.join(STEPS)}", code="UnknownStep"
@@ -150,7 +155,7 @@ class ClusterSettings(Section):
         defaults, so that raising `parallel` does not cut its timeout to an hour. Without settings
         of its own, `refit` uses those of `train`, because it fits the same model.
         """
-        given, default = self.steps.get(name), STEPS[name]
+        given, default = self.steps.get(name), STEPS["validate" if is_own_task(name) else name]
         if given is None and name == "refit":
             return self.step("train")
         if given is None or name != "tune":
@@ -185,6 +190,9 @@ STEPS: Final = {
     "evaluate": StepSettings.model_validate(
         {"cpu": "500m", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
     ),
+    "predict-holdout": StepSettings.model_validate(
+        {"cpu": "500m", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
+    ),
     "refit": StepSettings.model_validate(
         {"cpu": "1", "cpu_limit": "4", "memory": "2Gi", "memory_limit": "8Gi", "timeout": "6h"}
     ),
@@ -198,6 +206,11 @@ STEPS: Final = {
 }
 """The defaults of every step. Steps that only compute get two attempts, to survive node failures.
 Steps that call a server get four."""
+
+
+def is_own_task(task: str) -> bool:
+    """Return whether a task runs one of the project's own steps or checks."""
+    return task.startswith(("step-", "check-"))
 
 
 def find_step_of_task(task: str) -> str:

@@ -17,7 +17,7 @@ from sluice_pipelines.kubernetes_config import (
     add_secret_variables,
     configure_task,
 )
-from sluice_pipelines.settings import ClusterSettings, find_step_of_task
+from sluice_pipelines.settings import ClusterSettings, find_step_of_task, is_own_task
 
 
 def build_pipeline(graph: Graph, settings: ClusterSettings | None = None) -> Any:
@@ -72,7 +72,8 @@ def _add_tasks(
 
     for task in graph.tasks:
         arguments = {name: resolve(value) for name, value in task.arguments.items()}
-        added[task.name] = build_component(task.step)(**arguments)
+        built = build_component(task.step, task.name if is_own_task(task.name) else "")
+        added[task.name] = built(**arguments).after(*(added[one] for one in sorted(task.after)))
         _configure(added[task.name], task, graph, settings)
     return {name: resolve(output) for name, output in graph.outputs.items()}
 

@@ -12,11 +12,14 @@ from sluice_components.deploy.step import deploy
 from sluice_components.evaluate.step import evaluate
 from sluice_components.ingest.step import fingerprint, ingest
 from sluice_components.materialize.step import fill
+from sluice_components.own_code.plan import plan_step
+from sluice_components.own_code.step import own_check, own_step, predict_holdout
 from sluice_components.package.step import package
 from sluice_components.parameter import pack
 from sluice_components.personal_ingest import step as privacy
 from sluice_components.privacy.plan import plan_privacy
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.own_code import OwnStep
 from sluice_components.refit.step import refit
 from sluice_components.register.step import champion, register
 from sluice_components.reviews.plan import plan_reviews
@@ -127,6 +130,7 @@ class _GraphBuilder(TaskList):
         self._content_key = content_key
         self._cluster = cluster
         self._arguments = build_arguments(project)
+        self._title = f"{project.name}: evaluation"
 
     def add_tasks(self, given: _Parameters) -> Outputs:
         """Add all tasks up to the registration or deployment, and return the pipeline's outputs."""
@@ -135,25 +139,26 @@ class _GraphBuilder(TaskList):
         rows, holdout = self._add_reviews(parts), parts["holdout"]
         model = self._train(rows)
         evaluated = self._evaluate(model, rows, holdout, validated["clean"])
+        checked, tables = self._examine(model, rows, holdout, evaluated)
         final_model, final_rows = self._refit(model, validated["clean"], rows, evaluated)
         contents = {
             "model": final_model,
             "raw": ingested["raw"],
             "train": final_rows,
             "holdout": holdout,
-            "evaluation": evaluated["evaluation"],
+            "evaluation": checked["evaluation"],
             "quarantine": validated["quarantine"],
             "project": self._arguments.project,
             "commit": self._given.commit,
         }
         packaged = self.add(package, contents, variables=_THREADS)["package"]
-        registered = self._register(packaged, evaluated["report"], holdout)
+        registered = self._register(packaged, checked["report"], holdout, tables)
         self._deploy(packaged, registered)
         return {
             "registered": registered,
             "metrics": evaluated["metrics"],
-            "report": evaluated["report"],
-            "verdict": evaluated["verdict"],
+            "report": checked["report"],
+            "verdict": checked["verdict"],
             "quarantine": validated["quarantine"],
             "train": rows,
             "holdout": holdout,
@@ -164,11 +169,23 @@ class _GraphBuilder(TaskList):
         ingested = self._ingest()
         validated = self.add(
             validate,
-            {"raw": ingested["raw"], **self._arguments.validate},
+            {"raw": self._run_steps("ingest", ingested["raw"]), **self._arguments.validate},
             is_cached=not has_freshness_rule(self._project),
         )
         parts = self.add(split, {"clean": validated["clean"], "plan": self._arguments.plan})
         return ingested, validated, parts
+
+    def _run_steps(self, after: str, rows: TaskOutput) -> TaskOutput:
+        """Return the rows after the own steps that follow a built-in one."""
+        for step in self._project.steps:
+            rows = self._add_step(step, rows)["table"] if step.after == after else rows
+        return rows
+
+    def _add_step(self, step: OwnStep, rows: TaskOutput) -> Task:
+        code, plan = plan_step(self._project, step)
+        arguments = {"rows": rows, "code": pack(code), "digest": step.digest, "plan": pack(plan)}
+        name = f"step-{step.label}"
+        return self.add(own_step, arguments, name=name, unkeyed=["code"], variables=_THREADS)
 
     def _ingest(self) -> Task:
         base = {"base": self._given.base}
@@ -201,12 +218,12 @@ class _GraphBuilder(TaskList):
 
     def _add_reviews(self, parts: Task) -> TaskOutput:
         """Return the training rows, including the reviewed rows if the project uses them."""
-        plan = plan_reviews(self._project)
+        plan, rows = plan_reviews(self._project), self._run_steps("split", parts["train"])
         if plan is None:
-            return parts["train"]
+            return rows
         reviewed = {"base": self._given.base, "reviewed": pack(as_parameter(plan.reviewed))}
         arguments = {
-            "rows": parts["train"],
+            "rows": rows,
             "holdout": parts["holdout"],
             "base": self._given.base,
             "plan": pack(as_parameter(plan)),
@@ -246,7 +263,7 @@ class _GraphBuilder(TaskList):
             "holdout": holdout,
             "demands": self._arguments.demands,
             "champion": self._find_champion(),
-            "title": f"{self._project.name}: evaluation",
+            "title": self._title,
         }
         # The champion may have feature views even if this project has none.
         base = {} if self._project.champion is None else {"base": self._given.base}
@@ -255,6 +272,35 @@ class _GraphBuilder(TaskList):
         if self._project.time or self._project.champion:
             arguments["tracking_uri"] = self._given.tracking_uri
         return self.add(evaluate, {**arguments, **base}, variables=_THREADS)
+
+    def _examine(
+        self, model: TaskOutput, rows: TaskOutput, holdout: TaskOutput, evaluated: Task
+    ) -> tuple[Task, list[str]]:
+        """Return the task whose evaluation has all own checks, and the steps after `evaluate`."""
+        project = self._project
+        checks = project.checks.own if project.checks else ()
+        steps = [step for step in project.steps if step.after == "evaluate"]
+        if not checks and not steps:
+            return evaluated, []
+        plan = pack({"features": list(project.features.names), "target": project.target.name})
+        inputs = {"model": model, "holdout": holdout, "evaluation": evaluated["evaluation"]}
+        predicted = self.add(predict_holdout, {**inputs, "plan": plan}, variables=_THREADS)
+        tables = [self._add_step(step, predicted["predictions"]).name for step in steps]
+        for check in checks:
+            arguments = {
+                "predictions": predicted["predictions"],
+                "model": model,
+                "train": rows,
+                "earlier": evaluated["evaluation"],
+                "code": pack(as_parameter(check.prune())),
+                "digest": check.digest,
+                "plan": {"title": self._title, "seed": project.seed},
+            }
+            name = f"check-{check.label}"
+            evaluated = self.add(
+                own_check, arguments, name=name, unkeyed=["code"], variables=_THREADS
+            )
+        return evaluated, tables
 
     def _find_champion(self) -> str | TaskOutput:
         if self._project.champion is None:
@@ -277,7 +323,7 @@ class _GraphBuilder(TaskList):
             "clean": clean,
             "train": rows,
             "split": self._arguments.plan,
-            "plan": self._arguments.train,
+            "plan": self._arguments.refit,
         }
         if self._project.chooses_final_fit:  # otherwise a new champion or rule costs no further fit
             arguments["evaluation"] = evaluated["evaluation"]
@@ -295,7 +341,7 @@ class _GraphBuilder(TaskList):
         return {"serving": task["report"]}
 
     def _register(
-        self, packaged: TaskOutput, report: TaskOutput, holdout: TaskOutput
+        self, packaged: TaskOutput, report: TaskOutput, holdout: TaskOutput, after: list[str]
     ) -> TaskOutput:
         arguments = {
             "package": packaged,
@@ -307,7 +353,7 @@ class _GraphBuilder(TaskList):
             "trainer": self._given.trainer,
             **self._test_serving(packaged, holdout),
         }
-        return self.add(register, arguments, is_cached=False)["registered"]
+        return self.add(register, arguments, is_cached=False, after=after)["registered"]
 
     def _deploy(self, packaged: TaskOutput, registered: TaskOutput) -> None:
         if self._cluster is None or not self._cluster.manifest:

@@ -28,6 +28,9 @@ from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.source_kind import pin_versions
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
+from sluice_components.own_code.checks import predict_plain, run_check_plain
+from sluice_components.own_code.plan import plan_step
+from sluice_components.own_code.stage import run_step_plain
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
 from sluice_components.personal_ingest.stage import ingest_private_plain
@@ -143,6 +146,7 @@ class _Remake:
         with pin_versions(str(self._base), self._project.sources, versions):
             found = self._read_sources()
         self._origin |= {"raw_digest": found["digest"], "versions": versions}
+        self._origin["source_rows"] = found["rows"]
         self._origin["spellings"] = found.get("spellings", "")
         then = self._origin["privacy"] = self._data.get(privacy.REPORT_KEY)
         if self._is_other("raw", found["digest"]):
@@ -158,6 +162,7 @@ class _Remake:
     def validate(self) -> Iterator[str]:
         """Separate the valid rows from the invalid ones."""
         asked = self._arguments.validate
+        self._run_steps("ingest", self._path("raw"))
         found = validate_plain(
             self._path("raw"),
             asked["schema"],
@@ -168,7 +173,7 @@ class _Remake:
         )
         now = dict(found["reasons"])
         self._origin |= {
-            "source_rows": found["rows"],
+            "filtered_rows": self._origin["source_rows"] - found["rows"],
             "quarantined": now,
             "quarantined_rows": found["quarantined"],
         }
@@ -183,6 +188,8 @@ class _Remake:
         """Split off the hold-out."""
         train, holdout = self._path("train"), self._path("holdout")
         found = split_plain(self._path("clean"), self._plan_split(SAMPLE_KEY), train, holdout)
+        if table := self._run_steps("split", train):
+            found |= {"train_digest": table["digest"], "train": table["rows"], "sampled": 0}
         if plan := plan_reviews(self._project):
             yield from self._add_reviews(plan)
         elif self._is_other("training", found["train_digest"]):
@@ -227,6 +234,7 @@ class _Remake:
             tuned=self._facts.get("threshold"),
             validate=lambda _: read_history(self._recorded),  # it depends on earlier runs
         )
+        self._run_checks()
         for name, then in self._recorded.metrics.get("metrics", {}).items():
             now = found.metrics.get(name)
             if not _is_equal(then, now):
@@ -237,7 +245,7 @@ class _Remake:
         paths = {name: self._path(name) for name in ("clean", "train", "model", "evaluation")}
         paths["rows"] = paths["train"]
         split = self._plan_split(REFIT_SAMPLE_KEY)
-        self._facts = refit_plain(paths, split, self._arguments.train, self._facts)
+        self._facts = refit_plain(paths, split, self._arguments.refit, self._facts)
         if self._is_other("refit", self._facts["training_digest"]):
             counts = _format_counts(self._data.get("refit_rows"), self._facts["rows"])
             yield f"the final fit uses different rows{counts}"
@@ -268,6 +276,24 @@ class _Remake:
         return ingest_private_plain(
             base, asked, plan, raw=raw, subjects=index, ledger_token=self._token
         )
+
+    def _run_checks(self) -> None:
+        """Add the results of the own checks to the evaluation, because the package has them."""
+        if not (checks := self._project.checks.own if self._project.checks else ()):
+            return
+        names = ("model", "holdout", "evaluation", "predictions", "train", "report", "verdict")
+        paths = {name: self._path(name) for name in names} | {"earlier": self._path("evaluation")}
+        plan = {"features": self._project.features.names, "target": self._project.target.name}
+        predict_plain(*(paths[name] for name in names[:3]), plan, paths["predictions"])
+        for check in checks:
+            run_check_plain(paths, as_parameter(check), {"title": "", "seed": self._project.seed})
+
+    def _run_steps(self, after: str, table: str) -> dict[str, Any]:
+        """Replace a table by that of the recorded own steps. Return its summary, if any ran."""
+        found: dict[str, Any] = {}
+        for step in (one for one in self._project.steps if one.after == after):
+            found = run_step_plain(table, *plan_step(self._project, step), table)
+        return found
 
     def _compare_model(self) -> Iterator[str]:
         made = pickle.loads(Path(self._path("model")).read_bytes())  # noqa: S301 - written above

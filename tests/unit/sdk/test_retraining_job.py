@@ -20,6 +20,8 @@ target: {column: sold}
 features: {numeric: [price], function: own.add}
 split: {method: temporal, holdout: 0.2}
 refit: true
+steps: [shop.steps.keep]
+checks: {own: [{function: shop.steps.keep, timeout: 5m}]}
 estimator: {class: sklearn.linear_model.LogisticRegression, parameters: {C: .inf, tol: 1e-5}}
 """
 VIEW = """\
@@ -31,6 +33,8 @@ def write_objects(folder, name):
     (folder / "sluice.yaml").write_text(f'name: "{name}"\n{PROJECT}')
     (folder / "prices.yaml").write_text(VIEW)
     (folder / "own.py").write_text("def add(rows):\n\treturn rows.assign(one=1)  \n")
+    (folder / "shop").mkdir()
+    (folder / "shop" / "steps.py").write_text("import own\ndef keep(rows):\n\treturn rows  \n")
     installation = SimpleNamespace(namespace="shop", read_config_map=lambda _: {})
     return _format_objects(folder / "sluice.yaml", name, installation)
 

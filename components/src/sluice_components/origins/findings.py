@@ -94,5 +94,6 @@ def list_unsupported(project: Project) -> Iterator[Finding]:
         "`tune` chooses the parameters with later labels; copy them to `estimator`": project.tune,
         "`features.select` uses later labels; list the selected features": project.features.select,
         "past fits cannot include the rows from `reviewed`": project.reviewed,
+        "past fits cannot run the steps with `after: split`": project.filters_training_rows,
     }
     return (Finding(cause=Cause.UNSUPPORTED, message=text) for text, on in settings.items() if on)

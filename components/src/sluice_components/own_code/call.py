@@ -8,19 +8,21 @@ boundary.
 import faulthandler
 import importlib
 import inspect
+import io
 import os
 import platform
 import random
 import signal
 import sys
 import threading
+import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, chdir, contextmanager
+from contextlib import ExitStack, chdir, contextmanager, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -37,6 +39,9 @@ from sluice_components.project.own_code import OwnCode
 
 _GRACE_SECONDS: Final = 10
 """A step whose function ignores the timeout, as native code does, exits this much later."""
+_REPEAT_CPU_SECONDS, _REPEAT_SECONDS = 0.4, 5.0
+"""A function that has taken this long is not called again to find out whether it is random."""
+_Result = TypeVar("_Result")
 
 
 class _TimeoutSignal(BaseException):
@@ -74,6 +79,30 @@ class LoadedFunction:
             self._import(name).seed(self.seed)
         with _report_failure(self.code, self.folder, is_personal=is_personal):
             return self.function(*copies[0], **copies[1])
+
+    def call_repeatedly(
+        self, call: Callable[[], _Result], is_same: Callable[[_Result, _Result], bool], repeats: int
+    ) -> _Result:
+        """Return the result of `call`, which is repeated silently as long as that costs little.
+
+        Raises:
+            OwnCodeError: The results differ.
+        """
+        began, cpu = time.monotonic(), time.process_time()
+        result = call()
+        for _ in range(repeats):
+            is_slow = time.monotonic() - began > _REPEAT_SECONDS
+            if is_slow or time.process_time() - cpu > _REPEAT_CPU_SECONDS:
+                break
+            with redirect_stdout(io.StringIO()):
+                again = call()
+            if not is_same(result, again):
+                raise self.build_error(
+                    "returned different results for the same input",
+                    hint="seed its random generator, and do not read the clock or keep state",
+                    code="FunctionIsRandom",
+                )
+        return result
 
     def build_error(self, problem: str, *, code: str, hint: str = "") -> OwnCodeError:
         """Return an error about the function's result, such as `returned None`."""

@@ -27,6 +27,8 @@ class Origin:
     """The git commit of the project directory, with `-dirty` if it had uncommitted changes."""
     source_rows: int | None = None
     """The number of source rows, or None if they were not counted."""
+    filtered_rows: int = 0
+    """The source rows that own steps dropped before validation."""
     quarantined_rows: int = 0
     quarantined: Mapping[str, int] = field(default_factory=dict)
     """Quarantined row counts by reason, most frequent first."""
@@ -78,6 +80,7 @@ def _count_source(origin: Origin) -> dict[str, Any]:
         return {}
     return {
         "source_rows": origin.source_rows,
+        **({"filtered_rows": origin.filtered_rows} if origin.filtered_rows else {}),
         "quarantined_rows": origin.quarantined_rows,
         "quarantined": dict(origin.quarantined),
     }

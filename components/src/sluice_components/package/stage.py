@@ -294,7 +294,7 @@ def package_plain(
     wanted = Project.model_validate({**unpack(project), **chosen})
     train = read_frame(paths["train"])
     found = Evaluation.model_validate_json(Path(paths["evaluation"]).read_bytes())
-    counts = _count_rows(paths["train"], train, found)
+    counts = _count_rows(paths["train"], train, found, wanted)
     inputs = PackageInputs(
         model=pickle.loads(Path(paths["model"]).read_bytes()),  # noqa: S301 - made by `train`
         train=train,
@@ -324,14 +324,14 @@ def _read_holdout(path: str, train: pd.DataFrame, found: Evaluation) -> pd.DataF
     return read_some_rows(path, size)
 
 
-def _count_rows(table: str, train: pd.DataFrame, found: Evaluation) -> Plain:
+def _count_rows(table: str, train: pd.DataFrame, found: Evaluation, project: Project) -> Plain:
     """Return the fields of `Origin` that describe the rows of each fit."""
     sample, rows = read_sample(train.attrs), len(train)
     if found.refit is None:
         return {"training_rows": rows}
     if sample is not None:
         rows += sample.available - sample.rows
-    if rows < found.refit.evaluated_rows + found.rows:
+    if rows < found.refit.evaluated_rows + found.rows and not project.filters_training_rows:
         raise ModelError(
             "the project has `refit: true`, but the training rows do not include the hold-out",
             hint="pass the outputs of the step `refit` to `package`",

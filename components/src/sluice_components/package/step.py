@@ -36,8 +36,10 @@ def package(
         origin["privacy"] = dict(raw.metadata["privacy"])
     if quarantine is not None:
         counts = read_metadata(quarantine)
+        read = int(raw.metadata.get("rows", counts["rows"]))
         origin |= {
-            "source_rows": int(counts["rows"]),
+            "source_rows": read,
+            "filtered_rows": read - int(counts["rows"]),
             "quarantined": {name: int(n) for name, n in counts["reasons"].items()},
             "quarantined_rows": int(counts["quarantined"]),
         }

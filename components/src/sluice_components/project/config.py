@@ -231,6 +231,16 @@ class Project(Section):
         return Schema(columns=self.columns)
 
     @property
+    def computed(self) -> tuple[str, ...]:
+        """The columns that own steps add, which the source lacks."""
+        return tuple(name for step in self.steps for name in step.computes)
+
+    @property
+    def filters_training_rows(self) -> bool:
+        """Whether own steps run between the split and each fit."""
+        return any(step.after == "split" for step in self.steps)
+
+    @property
     def task(self) -> Task:
         """The prediction task, configured or inferred."""
         return find_task(self.target, self.columns)

@@ -1,6 +1,6 @@
 """Loading of `sluice.yaml`, with all problems reported at once."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any, Final
 
@@ -48,6 +48,7 @@ def build_project(document: Document, folder: Path) -> Project:
     problems = [
         *document.repeated,
         *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
+        *_find_step_problems(sections),
     ]
     if problems:
         problems = _sort_problems(document, problems)
@@ -75,6 +76,23 @@ def _read_code(value: Any, path: KeyPath, folder: Path, problems: list[Problem])
     except InvalidValueError as error:
         problems.append(Problem(path=path, code=error.code, message=str(error)))
         return value
+
+
+def _find_step_problems(sections: dict[str, Any]) -> Iterator[Problem]:
+    """Check that steps and checks have their own task names, and compute declared columns."""
+    for key in ("steps", "checks"):
+        labels = set[str]()
+        for path, code in find_own_code(sections.get(key), (key,)):
+            if code.label in labels:
+                message = f"another one is already named {code.label!r}; rename the function"
+                yield Problem(path=path, code="DuplicateFunction", message=message)
+            labels.add(code.label)
+    unused = {column.name for column in sections.get("columns", ())}
+    for place, step in enumerate(sections.get("steps", ()) if "columns" in sections else ()):
+        for name in sorted(set(step.computes) - unused):
+            message = f"{name!r} must be in `schema`, and only one step may compute it"
+            yield Problem(path=("steps", place, "computes"), code="UnknownColumn", message=message)
+        unused -= set(step.computes)
 
 
 def _require_size(project: Project, file: str) -> None:

@@ -114,12 +114,15 @@ class OwnCode(Section):
             lines[span] = [""] * len(lines[span])
         return self.model_copy(update={"files": self.files | {self.file: _join(lines)}})
 
-    def compute_digest(self) -> str:
-        """Return a digest of the reachable code and the libraries, without comments or layout."""
+    def normalize_files(self) -> dict[str, str]:
+        """Return the reachable code without comments and layout, and so with other line numbers."""
         files = sorted(self.prune().files.items())
         # The output of `ast.dump` depends more on the version of Python.
-        texts = [(p, ast.unparse(ast.parse(t)) if p.endswith(".py") else t) for p, t in files]
-        whole = repr((self.function, sorted(self.libraries), texts))
+        return {p: ast.unparse(ast.parse(t)) if p.endswith(".py") else t for p, t in files}
+
+    def compute_digest(self) -> str:
+        """Return a digest of the normalized files and the libraries."""
+        whole = repr((self.function, sorted(self.libraries), self.normalize_files()))
         return f"sha256:{hashlib.sha256(whole.encode()).hexdigest()}"
 
 

@@ -19,6 +19,7 @@ from sluice_components.evaluation_report import (
     unpack_report,
 )
 from sluice_components.model_file import dump_model
+from sluice_components.own_code.stage import run_step
 from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
 from sluice_components.project.engine import EngineSettings
@@ -45,7 +46,7 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
         paths: The inputs `clean`, `train` and optionally `evaluation`, and the outputs `model`
             and `rows`, which also has the rows outside a chosen window.
         split: The plan of the step `split`.
-        plan: The plan of the step `train`.
+        plan: The plan of the step `train`, and under `steps` the own steps that follow the split.
         evaluated: The metadata of the evaluated model.
 
     Returns:
@@ -55,7 +56,10 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
         TrainingError: The fit failed.
     """
     plan, parts = unpack(plan), parse_plan(split)
-    rows = _add_reviewed(_select_rows(paths["clean"], parts), paths["train"])
+    rows = _select_rows(paths["clean"], parts)
+    for step in plan.get("steps", ()):
+        rows = run_step(rows, *step)
+    rows = _add_reviewed(rows, paths["train"])
     digest = write_frame(rows, paths["rows"]).digest
     features = Features.model_validate(plan["features"])
     if selection := unpack_report(FeatureSelection, evaluated.get("selection")):
@@ -72,6 +76,7 @@ def refit_plain(paths: Mapping[str, str], split: Plain, plan: Plain, evaluated: 
         target=plan["target"],
         estimator=Estimator.model_validate((plan | chosen)["estimator"]),
         seed=int(plan["seed"]),
+        task=plan.get("task"),
     )
     Path(paths["model"]).parent.mkdir(parents=True, exist_ok=True)
     Path(paths["model"]).write_bytes(dump_model(fitted.model))

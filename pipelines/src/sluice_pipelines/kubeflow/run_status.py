@@ -7,7 +7,7 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from sluice_pipelines.progress import Step, StepState
-from sluice_pipelines.settings import STEPS, find_step_of_task
+from sluice_pipelines.settings import STEPS, find_step_of_task, is_own_task
 
 _ENDS: Final = frozenset({"SUCCEEDED", "FAILED", "SKIPPED", "CANCELED"})
 _STATES: Final[Mapping[str, StepState]] = MappingProxyType(
@@ -50,7 +50,7 @@ class RunStatus:
 def parse_run(run: Any) -> RunStatus:
     """Convert a run from Kubeflow's client to a `RunStatus`."""
     details = (run.run_details.task_details if run.run_details else None) or ()
-    ours = [task for task in details if find_step_of_task(task.display_name or "") in STEPS]
+    ours = [task for task in details if _find_step(task.display_name or "") in STEPS]
     errors = [_format_error(task) for task in ours if _message(task) or task.state == "FAILED"]
     if run.error and run.error.message:
         errors.append(str(run.error.message))
@@ -81,10 +81,17 @@ def _collect_steps(tasks: Sequence[Any]) -> tuple[Step, ...]:
     return tuple(_to_step(latest[name]) for name in sorted(latest, key=_find_place))
 
 
+def _find_step(task: str) -> str:
+    """Return the task's step, or the built-in one before which an own task is listed."""
+    if is_own_task(task):
+        return "validate" if task.startswith("step-") else "refit"
+    return find_step_of_task(task)
+
+
 def _find_place(task: str) -> tuple[int, bool, int]:
     """Return a task's sort key. Trial tasks come before `tune`, in numeric order."""
     number = task.rpartition("-")[2]
-    step = find_step_of_task(task)
+    step = _find_step(task)
     return list(STEPS).index(step), step == task, int(number) if number.isdigit() else 1
 
 

@@ -3,6 +3,9 @@
 import re
 import shlex
 from collections.abc import Callable
+from copy import deepcopy
+from functools import reduce
+from operator import getitem
 from pathlib import Path
 from typing import Any, Final
 
@@ -11,6 +14,7 @@ from sluice_base.text import Text
 from sluice_components.errors import ComponentError
 from sluice_components.project.avro_schemas import inline_schemas
 from sluice_components.project.config import Project
+from sluice_components.project.own_code import find_own_code
 from sluice_components.project.shared_views import inline_views
 from sluice_components.project.yaml_document import read_document
 from sluice_core.api.load import load
@@ -74,7 +78,7 @@ def _format_objects(file: Path, model: str, installation: ClusterServices) -> st
     if not settings.base and any(source.is_local for source in project.sources):
         settings = settings.model_copy(update={"base": _upload(project, file, installation)})
     stated = settings.model_dump(mode="json", exclude_unset=True, exclude={"deploy"})
-    data = {str(PROJECT_FILE): _copy_project(file), FILE: yaml.safe_dump(stated)}
+    data = {str(PROJECT_FILE): _copy_project(file, project), FILE: yaml.safe_dump(stated)}
     if function := project.features.function:
         data[function.file] = function.source
     name = name_cron_job(model)
@@ -118,10 +122,13 @@ def _upload(project: Project, file: Path, installation: ClusterServices) -> str:
     return base
 
 
-def _copy_project(file: Path) -> str:
-    """Return the project's text, with shared views and Avro schemas instead of their files."""
+def _copy_project(file: Path, project: Project) -> str:
+    """Return the project's text, including its shared views, Avro schemas and own code."""
     stated = read_document(file).values
-    whole, _ = inline_schemas(inline_views(stated, file.parent).values, file.parent)
+    whole = deepcopy(inline_schemas(inline_views(stated, file.parent).values, file.parent)[0])
+    for path, code in find_own_code(project):  # the keys of a ConfigMap cannot have folders
+        section: Any = reduce(getitem, path[:-1], whole)
+        section[path[-1]] = code.model_dump(mode="json", exclude={"digest"})
     if whole == stated:
         return file.read_text(encoding="utf-8-sig")
     return yaml.dump(whole, Dumper=_BlockDumper, sort_keys=False, allow_unicode=True)

@@ -1,7 +1,7 @@
 """Traces a changed data file, custom function module or project file."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from sluice_base.text import Text
@@ -9,6 +9,7 @@ from sluice_components.credentials import strip_login
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.own_code import find_own_code
 from sluice_components.project.shared_views import list_view_files
 from sluice_components.project.yaml_document import read_document
 from sluice_core.api.retraining import Trigger
@@ -52,8 +53,7 @@ class FileChange:
             changed |= dict.fromkeys(find_readers(found.graph), "reads it")
             triggers.append(Trigger.NEW_DATA)
         if FUNCTION in uses.values():
-            edited = build_graph(_drop_function(found.project), found.cluster)
-            changed |= dict.fromkeys(compare_graphs(found.graph, edited), "uses its code")
+            changed |= dict.fromkeys(_find_code_users(found, uses), "uses its code")
             triggers.append(Trigger.NEW_CODE)
         return Use(
             role=min(uses.values()),
@@ -118,6 +118,8 @@ def _list_inputs(project: Project) -> Iterator[tuple[str, str, str]]:
         yield source.path, DATA, f"reads {what} from {strip_login(source.path)}"
     if function := project.features.function:
         yield function.file, FUNCTION, f"computes features with {function.name}"
+    for _, code in find_own_code(project):
+        yield from ((path, FUNCTION, f"runs {code.function}") for path in code.files)
 
 
 def _normalize(address: str) -> str:
@@ -142,9 +144,24 @@ def _resolve_folder(address: str) -> str:
     return f"{_normalize(folder).rstrip('/')}/{name}"
 
 
+def _find_code_users(found: ProjectFile, uses: Collection[str]) -> Iterator[str]:
+    """Yield the steps that get one of the functions that `_list_inputs` describes as `uses`."""
+    function = found.project.features.function
+    if function and f"computes features with {function.name}" in uses:
+        edited = build_graph(_drop_function(found.project), found.cluster)
+        yield from compare_graphs(found.graph, edited)
+    for _, code in find_own_code(found.project):
+        if f"runs {code.function}" in uses:
+            yield from (n for n, task in found.graph.items() if code.digest in str(task.parameters))
+
+
 def _drop_function(project: Project) -> Project:
     features = project.features.model_copy(update={"function": None})
     return project.model_copy(update={"features": features})
+
+
+def _list_digests(project: Project) -> list[str]:
+    return [code.digest for _, code in find_own_code(project)]
 
 
 def _trace_any_edit(found: ProjectFile) -> Use:
@@ -162,7 +179,8 @@ def _compare_draft(found: ProjectFile, draft: Project) -> Use:
     keys = [key for key in before | after if before.get(key) != after.get(key)]
     differs = {
         Trigger.NEW_DATA: [s.location for s in old.sources] != [s.location for s in draft.sources],
-        Trigger.NEW_CODE: old.features.function != draft.features.function,
+        Trigger.NEW_CODE: old.features.function != draft.features.function
+        or _list_digests(old) != _list_digests(draft),
         Trigger.NEW_PARAMETERS: _drop_function(old) != _drop_function(draft),
     }
     gone = (StepImpact(name=n, effect=Effect.REMOVED) for n in found.graph if n not in graph)

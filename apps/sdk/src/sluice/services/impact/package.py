@@ -10,6 +10,7 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 from sluice_components.environment import NEEDED_TO_PREDICT, find_packages
 from sluice_components.project.config import Project
+from sluice_components.project.own_code import find_own_code
 from sluice_core.api.retraining import Trigger
 from sluice_package.model_code import list_imports
 
@@ -85,9 +86,12 @@ class PackageChange:
 def _list_libraries(project: Project) -> list[str]:
     """Return the libraries needed by the estimators, the custom function and every model."""
     estimators = (project.estimator, *(project.tune.estimators if project.tune else ()))
-    modules = {one.class_.partition(".")[0] for one in estimators}
+    modules = {one.class_.partition(".")[0] for one in estimators if one.class_}
     if function := project.features.function:
         modules |= {name for _, name in list_imports(function.source, later=True)}
+    texts = (one for _, code in find_own_code(project) for one in code.files.items())
+    for text in (text for path, text in texts if path.endswith(".py")):
+        modules |= {name for _, name in list_imports(text, later=True)}
     return [*find_packages(modules), *NEEDED_TO_PREDICT, PYTHON]
 
 

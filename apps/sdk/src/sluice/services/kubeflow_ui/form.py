@@ -13,10 +13,12 @@ from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ProjectError, TargetError
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.samples import BREAST_CANCER, SAMPLES
+from sluice_components.problem import format_path
 from sluice_components.project.config import Project
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.load import load_project
+from sluice_components.project.own_code import find_own_code
 from sluice_components.project.source import Source
 from sluice_components.project.yaml_document import read_document
 from sluice_pipelines.arguments import list_serving_demands
@@ -183,7 +185,10 @@ def load_text(text: str) -> Project:
         features = read_document(file).values.get("features")
         function = features.get("function") if isinstance(features, dict) else None
         _require_supported("features.function", function)
-        return load_project(file)
+        project = load_project(file)
+    for path, code in find_own_code(project):
+        _require_supported(format_path(path), code)
+    return project
 
 
 def _require_supported(key: str, value: object) -> None:
