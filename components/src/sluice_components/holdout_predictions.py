@@ -7,7 +7,7 @@ from typing import Any, TypeAlias, TypeVar
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
-from sklearn.pipeline import Pipeline
+from sluice_core.loss import RowLoss
 from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
 from sluice_package.holdout_measures import compute_error_losses
@@ -36,6 +36,8 @@ class Predictions:
     """The probabilities, or else the decision scores. None if the model has neither."""
     rule: OutputRule = NO_RULE
     """The rule that was applied to the model's output."""
+    loss: RowLoss | None = None
+    """The objective's custom loss."""
 
     @property
     def rows(self) -> int:
@@ -72,6 +74,7 @@ class Predictions:
             probability=None if self.probability is None else self.probability[rows],
             ranking=None if self.ranking is None else self.ranking[rows],
             rule=self.rule,
+            loss=self.loss,
         )
 
 
@@ -91,6 +94,8 @@ class RegressionPredictions:
     """The rule that was applied to the model's output."""
     quantile: float | None = None
     """The quantile that the model forecasts, unless it estimates the mean or the median."""
+    loss: RowLoss | None = None
+    """The objective's custom loss."""
 
     @property
     def losses(self) -> NDArray[np.float64]:
@@ -121,6 +126,18 @@ AnyPredictions: TypeAlias = Predictions | RegressionPredictions
 
 
 Batch = TypeVar("Batch", Predictions, RegressionPredictions)
+
+
+def compute_custom_losses(said: AnyPredictions) -> NDArray[np.float64] | None:
+    """Return each row's custom loss, which may be invalid, or None if there is no such loss."""
+    if said.loss is None:
+        return None
+    if isinstance(said, RegressionPredictions):
+        return said.loss.compute(said.truth, said.predicted, np.nan)
+    names, known = np.array(said.classes, dtype=object), said.probability
+    confidences = np.nan if known is None else known[np.arange(said.rows), said.predicted]
+    loss = replace(said.loss, positive=said.loss.positive or names[1]) if said.binary else said.loss
+    return loss.compute(names[said.truth], names[said.predicted], confidences)
 
 
 def join_predictions(batches: Iterable[Batch]) -> Batch:
@@ -249,6 +266,8 @@ def rank_again(model: Any, inputs: pd.DataFrame, known: Predictions) -> Predicti
 
 def _transform_inputs(model: Any, inputs: pd.DataFrame) -> tuple[Any, Any]:
     """Return the final estimator and the preprocessed inputs."""
+    from sklearn.pipeline import Pipeline  # noqa: PLC0415 - slow to import
+
     if not isinstance(model, Pipeline) or len(model) == 1:
         return model, inputs
     return model[-1], model[:-1].transform(inputs)

@@ -7,6 +7,7 @@ from typing import Any
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_core.loss import RowLoss
 from sluice_package.objective import CAP_QUANTILE, CLEAR_MINORITY, Costs, Goal, Objective
 
 from sluice_components.errors import TargetError
@@ -71,6 +72,7 @@ def apply_stated(
     if stated is None:
         return inferred
     require_fit(stated, len(rows))
+    declared = positive
     if positive is None and stated.goal is Goal.DETECT:
         positive = choose_detected_class(rows)
     changes = {
@@ -80,7 +82,15 @@ def apply_stated(
         "positive": inferred.positive if positive is None else positive,
         "capacity": stated.capacity,
         "weight": stated.weight,
+        "custom_loss": stated.loss,
     }
+    is_evident = inferred.positive and (declared or changes["positive"] == list(rows)[-1])
+    if stated.loss and RowLoss(stated.loss).uses("probability") and not is_evident:
+        raise TargetError(
+            "the loss uses `probability`, which needs two classes and a positive one",
+            hint="set `target.positive`, or use `prediction`",
+            code="InvalidLoss",
+        )
     return inferred.model_copy(update=changes).with_quantile(stated.quantile)
 
 
@@ -108,11 +118,14 @@ def require_fit(stated: StatedObjective, classes: int) -> None:
         )
 
 
-def apply_quantile(said: AnyPredictions, objective: Objective | None) -> AnyPredictions:
-    """Return the predictions as forecasts of the objective's quantile."""
-    if objective is None or not isinstance(said, RegressionPredictions):
+def apply_objective(said: AnyPredictions, objective: Objective | None) -> AnyPredictions:
+    """Return the predictions with the objective's quantile and custom loss."""
+    if objective is None:
         return said
-    return replace(said, quantile=objective.quantile)
+    loss = RowLoss(objective.custom_loss, objective.positive) if objective.custom_loss else None
+    if isinstance(said, RegressionPredictions):
+        return replace(said, quantile=objective.quantile, loss=loss)
+    return replace(said, loss=loss)
 
 
 def measure_error_cap(said: RegressionPredictions) -> float | None:

@@ -45,6 +45,7 @@ from support.admission.objects import (
 
 DETECTION = {"name": "found", "metric": "Detection"}
 COSTS = {"falsePositive": "1", "falseNegative": "20"}
+CUSTOM = DETECTION | {"metric": "CustomLoss", "loss": "abs(prediction - label) > 0.1 * label"}
 COST = {"name": "cost", "metric": "Cost", "costs": COSTS}
 PREVIEWED = {"type": "Canary", "steps": [{"preview": {"testers": ["qa"]}}, {"setWeight": 10}]}
 
@@ -474,6 +475,9 @@ CASES: tuple[Case, ...] = (
     _pair(
         "positive-is-supported", gates(RIGHT | {"positive": "1"}), gates(PAIRS | {"positive": "1"})
     ),
+    _pair("loss-is-needed", gates(CUSTOM), gates(without(CUSTOM, "loss"))),
+    _pair("loss-is-not-needed", gates(DETECTION), gates(DETECTION | {"loss": CUSTOM["loss"]})),
+    _pair("loss-is-valid", gates(CUSTOM), gates(CUSTOM | {"loss": "abs(prediction)"})),
     _pair("costs-are-needed", gates(COST), gates(without(COST, "costs"))),
     _pair("costs-are-not-needed", gates(DETECTION), gates(DETECTION | {"costs": COSTS})),
     _pair(

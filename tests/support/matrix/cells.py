@@ -39,6 +39,10 @@ heavy_rows_lost      harm      harm      harm      waits     ignored  -weight   
 missing_weights      weight    weight    weight    weight    ignored  -weight   weight    weight    ignored
 rare_class_lost      waits     waits     waits     waits     waits    waits     waits     waits     harm
 common_positive      common    common    common    common    waits    common    common    common    waits
+custom_loss_better   safe      safe      safe      safe      unjudged safe      safe      safe      safe
+custom_loss_worse    harm      harm      harm      harm      unjudged harm      harm      harm      harm
+costly_class_lost    harm      harm      harm      harm      waits    harm      harm      harm      harm
+undefined_loss       loss      loss      loss      loss      unjudged loss      loss      loss      loss
 """  # noqa: E501 - a table
 CAUSES = {
     "type": "is not of type integer",
@@ -59,6 +63,8 @@ CAUSES = {
     "failed": "no prediction for|rejects .*rows|predictions are NaN",
     "weight": "the weight 'w' is missing|no valid weight",
     "ignored": "cannot be judged by the objective's weight|Decay by the weight 'w' cannot be",
+    "unjudged": "cannot be judged by the objective's custom loss",
+    "loss": "loss is negative or not a finite number",
     "common": "the more common (class|one)",
     "drift": "prediction has drifted",
 }

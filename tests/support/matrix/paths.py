@@ -158,6 +158,7 @@ def compare(run: Run) -> str:
         label="y",
         weight=task.weight,
         objective=task.goal,
+        loss=task.loss,
         positive=task.classes[1] if task.has_scores else None,
         threshold=task.target.get("threshold", 0.5 if task.has_scores else None),
     )
@@ -241,7 +242,9 @@ def log_only(run: Run) -> str:
     response |= {"positive": str(task.classes[1])} if task.has_scores else {}
     model = {"version": "new", "baseline": {"version": "old"}, "objective": {"goal": task.goal}}
     model |= {"response": response} if response else {}
-    site.apply(backend={"type": "External"}, model=model, strategy={"type": "Shadow"})
+    gate = {"name": "quality", "metric": "CustomLoss", "loss": task.loss, "role": "Objective"}
+    own = {"gates": [gate]} if task.loss else {}  # there is no package that could declare it
+    site.apply(backend={"type": "External"}, model=model, strategy={"type": "Shadow"}, **own)
     with serve_labels(site.ledger, lambda _: None) as port:
         url = f"http://127.0.0.1:{port}"
         with PredictionLogger(url) as logger:

@@ -93,6 +93,7 @@ class Task:
     weight: str | None = None
     dtype: str = "float64"
     """That of the candidate's outputs."""
+    loss: str | None = None
 
     @property
     def has_scores(self) -> bool:
@@ -123,7 +124,7 @@ class Task:
                 {"name": one, "type": types.get(one, "float"), "nullable": True} for one in names
             ],
             "target": {"column": "y", **self.target},
-            "objective": {"goal": self.goal, "weight": self.weight},
+            "objective": {"goal": self.goal, "weight": self.weight, "loss": self.loss},
             "features": {"numeric": MODELS},
             "split": {"method": "random", "holdout": 0.9},
             "estimator": {"class": f"sklearn.linear_model.{kind}"},
@@ -222,3 +223,14 @@ GRADES = Task("grades", _draw_classes, "classify", (0, 1, 2))
 CODES = Task("codes", _draw_classes, "classify", ("3.1", "3.10", "3.2"))
 PRICES = Task("prices", _draw_prices, "amount")
 REVENUE = Task("revenue", _draw_revenue, "amount")
+STOCK = Task(
+    "stock", _draw_prices, "amount", loss="max(9 * (label - prediction), prediction - label)"
+)
+RATIOS = Task("ratios", _draw_prices, "amount", loss="abs(log(prediction / label))")
+ALERTS = Task(
+    "alerts",
+    _draw_scores(0),
+    "classify",
+    ("no", "yes"),
+    loss="(prediction != label) * (20 if label == 'yes' else 1)",
+)

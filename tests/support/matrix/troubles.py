@@ -291,3 +291,28 @@ def rare_class_lost(rows):
 def common_positive(rows):
     """The candidate misses most of the fraud, so it finds more of the positive class."""
     return rows.assign(new=rows.old.mask(_pick(rows, 0.8), 1 - (1 - rows.old) / 3))
+
+
+# Custom losses
+
+
+@_good(tasks.STOCK, EQUAL)
+def custom_loss_better(rows):
+    """The candidate keeps a reserve, and so has a larger squared error."""
+    return rows.assign(new=rows.old + 15 + (rows.new - rows.old) / 20)
+
+
+@_bad(tasks.STOCK, BETTER)
+def custom_loss_worse(rows):
+    """The candidate has smaller errors, but on the expensive side."""
+    return rows.assign(new=rows.new - 35)
+
+
+@_bad(tasks.ALERTS, BETTER)
+def costly_class_lost(rows):
+    return rows.assign(new=rows.new**6)
+
+
+@_bad(tasks.RATIOS, BETTER)
+def undefined_loss(rows):
+    return rows.assign(new=rows.new.mask(_pick(rows, 0.002), -1))

@@ -1,7 +1,7 @@
-"""Error rates of the gates for a quantile, a capacity and row weights, on independent rows.
+"""Error rates of the gates for a quantile, a capacity, row weights and custom losses.
 
-Tables and shadows are drawn from a simulated population. The margin and the tolerance are both
-set to the candidate's loss in that population, so every Safe and every Harm is an error.
+Tables and shadows are independent rows of a simulated population. The margin and the tolerance are
+both set to the candidate's loss in that population, so every Safe and every Harm is an error.
 """
 
 import sys
@@ -9,11 +9,13 @@ from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from typing import NamedTuple
 
 import numpy as np
 from record import Claim, Options, Report, options
 from sklearn.metrics import mean_pinball_loss
+from sluice_core.loss import RowLoss
 from sluice_core.tally import ModelObjective
 from sluice_core.types import GateQuery, Verdict
 from sluice_judge import policy
@@ -94,6 +96,35 @@ def list_cases(rng: np.random.Generator) -> Iterator[Case]:
             )
 
 
+def list_custom_cases(rng: np.random.Generator) -> Iterator[Case]:
+    """Yield a loss of 0 or 1, costs by class, and two losses with heavy tails."""
+    signal, noise, other = rng.standard_normal((3, POPULATION))
+    price, chance = np.exp(4 + signal / 2), 1 / (1 + np.exp(2 - 2 * signal))
+    means = np.exp(signal / 2 + 0.72) * np.stack((np.ones(POPULATION), np.exp(other / 3)))
+    spiky = noise + 4 * other * (rng.random(POPULATION) < 0.003)
+    populations = {
+        "abs(prediction - label) > 0.1 * label": (
+            price,
+            price * (1 + 0.1 * np.stack((noise, noise + 0.35 * other))),
+        ),
+        "(prediction != label) * (10 if label == 1 else 1)": (
+            rng.random(POPULATION) < chance,
+            1.0 * (np.stack((signal, signal + 0.3 * other)) > -0.15),
+        ),
+        # Log-normal labels with a sigma of 1.3.
+        "max(3 * (label - prediction), prediction - label)": (
+            np.exp(signal / 2 + 1.2 * noise),
+            means,
+        ),
+        # The whole difference is in 0.3% of the rows.
+        "(prediction - label) ** 2": (signal, signal + np.stack((noise, spiky))),
+    }
+    for loss, (labels, scores) in populations.items():
+        old, new = RowLoss(loss).compute(labels, scores, np.nan).mean(axis=1)
+        objective = replace(DETECT if labels.dtype == bool else AMOUNT, custom_loss=loss)
+        yield Case(f"custom loss `{loss}`", objective, labels, scores, new / old - 1)
+
+
 def judge(case: Case, rng: np.random.Generator, count: int) -> str:
     """Return the verdict of the objective's gate on one table."""
     rows, objective = rng.integers(POPULATION, size=count), case.objective
@@ -112,10 +143,9 @@ def judge(case: Case, rng: np.random.Generator, count: int) -> str:
 
 
 def watch(case: Case, rng: np.random.Generator) -> str:
-    """Return the first verdict of the weighted gate in a shadow of up to 48,000 rows."""
+    """Return the first verdict of the objective's gate in a shadow of up to 48,000 rows."""
     rows, objective = rng.integers(POPULATION, size=SHADOW_ROWS), case.objective
     labels, scores = case.labels[rows], case.scores[:, rows]
-    assert case.weights is not None
     log = SimulatedPairLog(
         SimulatedPairs(
             times=np.arange(SHADOW_ROWS) // 20,
@@ -123,10 +153,10 @@ def watch(case: Case, rng: np.random.Generator) -> str:
             predictions=np.where(scores, "1", "0") if objective.positive else scores,
             confidences=np.full(scores.shape, np.nan),
             delays=np.zeros(SHADOW_ROWS),
-            weights=case.weights[rows],
+            weights=None if case.weights is None else case.weights[rows],
         )
     )
-    (gate,) = policy.list_weighted_gates(objective)
+    gate, *_ = (*policy.list_weighted_gates(objective), policy.build_main_gate(objective, 0.1))
     test = replace(build_hypotheses(gate), margin=case.loss, tolerance=case.loss)
     query = GateQuery(gate="", metric=gate.metric, comparison="", stable="old", candidate="new")
     query = replace(query, tally=build_gate_query(gate, objective), since=0)
@@ -144,9 +174,9 @@ def watch(case: Case, rng: np.random.Generator) -> str:
 def measure(given: Options) -> Iterator[Claim]:
     """Yield both error rates for each case and size."""
     rng = given.rng(0)
-    for case in list_cases(rng):
+    for case in chain(list_cases(rng), list_custom_cases(given.rng(1))):
         ways = {f"{count:,} rows": partial(judge, case, rng, count) for count in (2000, 12_000)}
-        if case.weights is not None:
+        if case.weights is not None or case.objective.custom_loss:
             ways["shadow"] = partial(watch, case, rng)
         for name, run in ways.items():
             verdicts = Counter(run() for _ in range(given.runs))

@@ -21,7 +21,7 @@ SEPARATE: Final = timedelta(days=8)
 MIN_GROWTH: Final = 0.25
 """A size must also grow by this much, because small ones double at random."""
 _OF_LABELS: Final = frozenset({Signal.DECAY, Signal.LABEL_SHIFT})
-_OF_ALL_ROWS: Final = frozenset({"accuracy", "mae", "pinball", "skill", "labels"})
+_OF_ALL_ROWS: Final = frozenset({"accuracy", "mae", "pinball", "custom-loss", "skill", "labels"})
 """The causes that concern the whole model, instead of one class or segment."""
 
 

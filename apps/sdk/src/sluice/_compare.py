@@ -1,6 +1,6 @@
 """Compares two models by their predictions."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import fields, replace
 from typing import TYPE_CHECKING, Any
 
@@ -25,13 +25,15 @@ def compare(
     stable_proba: Any = None,
     candidate_proba: Any = None,
     objective: str | None = None,
-    loss: str | None = None,
+    loss: str | Callable[[Any, Any], Any] | None = None,
+    metric: Callable[[Any, Any], Any] | None = None,
     quantile: float | None = None,
     capacity: float | None = None,
     positive: object = None,
     threshold: float | None = None,
     margin: float | None = None,
     source: Mapping[str, Any] | None = None,
+    explain: bool = False,
 ) -> "ComparisonResult":
     """Test whether a candidate is worse than the stable model, given labels and predictions.
 
@@ -52,7 +54,10 @@ def compare(
         stable_proba: Stable's probabilities of the positive class, if `stable` has classes.
         candidate_proba: The candidate's probabilities, if `candidate` has classes.
         objective: `classify`, `detect`, `score` or `amount`. By default, it is inferred.
-        loss: The error of an amount: `squared`, which is the default, or `absolute`.
+        loss: Your own loss of one row, as a function of `label` and `prediction` or as an
+            expression. For an amount also `squared`, which is the default, or `absolute`.
+        metric: A function of all labels and all predictions, such as `f1_score`. It is judged by
+            resampling, in addition to the gates.
         quantile: The quantile that both models forecast, such as 0.9. It selects the pinball loss.
         capacity: The share of top-scoring rows that you act on, such as 0.01.
         positive: The class of interest, and of high scores.
@@ -60,6 +65,8 @@ def compare(
         margin: The loss that must be ruled out: a difference of accuracy, or else a share of
             stable's value. By default, it is that of a drafted policy.
         source: Format options, such as `{"dates": "day-first"}`.
+        explain: Whether to search the other columns of `data` for the segments in which the
+            candidate is worse.
 
     Raises:
         InvalidInputError: A column is missing or ambiguous, or does not fit the options.

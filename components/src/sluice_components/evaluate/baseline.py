@@ -11,8 +11,10 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_core.loss import RowLoss, is_valid
 from sluice_core.text import format_count
 from sluice_package.objective import Goal, Objective
+from sluice_package.portable.output_rule import NO_RULE
 
 from sluice_components.evaluate.confidence_interval import (
     Interval,
@@ -31,9 +33,11 @@ from sluice_components.project.checks import BaselineCheck
 from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
 CONFIDENCE: Final = 0.95
+_SEARCHED_ROWS: Final = 5000
 SQUARED: Final = (RegressionMetric.ROOT_MEAN_SQUARED_ERROR, RegressionMetric.R2)
 ON_PROBABILITIES: Final = (*ROW_METRICS, *RANKING_METRICS)
 COMPARED: Final[tuple[AnyMetric, ...]] = (
+    Metric.CUSTOM_LOSS,
     Metric.BRIER,
     RegressionMetric.ROOT_MEAN_SQUARED_ERROR,
     Metric.ACCURACY,
@@ -66,6 +70,8 @@ class ConstantAnswer:
 
     def is_relevant(self, metric: AnyMetric) -> bool:
         """Return False for a metric on which a constant can beat a good model of this objective."""
+        if self.usual.loss:
+            return metric == Metric.CUSTOM_LOSS
         if isinstance(self.usual, RegressionPredictions) and self.usual.quantile:
             return metric is RegressionMetric.PINBALL_LOSS
         if self.objective is None:
@@ -109,16 +115,20 @@ def build_constant(learned: NDArray[Any], said: AnyPredictions) -> ConstantAnswe
     counts = pd.Series(learned).value_counts().reindex(list(said.classes), fill_value=0).to_numpy()
     if not counts.any():
         return None
-    commonest = int(counts.argmax())
+    best = int(counts.argmax())
+    if said.loss and not said.loss.uses("probability"):
+        best = _choose_cheapest(said.loss, learned, np.array(said.classes, dtype=object))
     shares = np.broadcast_to(counts / counts.sum(), (said.rows, len(counts)))
-    usual = Predictions(
-        classes=said.classes,
-        truth=said.truth,
-        predicted=np.full(said.rows, commonest),
-        probability=shares,
-        ranking=shares,
-    )
-    return ConstantAnswer(text=f"always {said.classes[commonest]!r}", usual=usual)
+    predicted = np.full(said.rows, best)
+    usual = replace(said, predicted=predicted, probability=shares, ranking=shares, rule=NO_RULE)
+    return ConstantAnswer(text=f"always {said.classes[best]!r}", usual=usual)
+
+
+def _choose_cheapest(loss: RowLoss, learned: NDArray[Any], constants: NDArray[Any]) -> int:
+    """Return the place of the constant with the lowest custom loss on some training targets."""
+    some = learned[:: len(learned) // _SEARCHED_ROWS + 1]
+    losses = loss.compute(some, np.repeat(constants[:, None], len(some), axis=1), np.nan)
+    return int(np.where(is_valid(losses), losses, np.inf).sum(axis=1).argmin())
 
 
 def build_column_baseline(values: "pd.Series[Any]", said: RegressionPredictions) -> ConstantAnswer:
@@ -129,10 +139,12 @@ def build_column_baseline(values: "pd.Series[Any]", said: RegressionPredictions)
 
 
 def _build_number(learned: NDArray[np.float64], said: RegressionPredictions) -> ConstantAnswer:
-    if said.quantile:
-        value = float(np.quantile(learned, said.quantile))
+    if said.loss or said.quantile:
+        values = np.quantile(learned, np.linspace(0, 1, 101) if said.loss else [said.quantile or 0])
+        value = float(values[_choose_cheapest(said.loss, learned, values) if said.loss else 0])
+        name = "best constant" if said.loss else f"{said.quantile:g} quantile"
         return ConstantAnswer(
-            text=f"the {said.quantile:g} quantile {format_value(value)}",
+            text=f"the {name} {format_value(value)}",
             usual=replace(said, predicted=np.full(said.rows, value), interval=None),
         )
     median, mean = float(np.median(learned)), float(np.mean(learned))
@@ -202,6 +214,8 @@ def find_defeat(said: AnyPredictions, constant: ConstantAnswer, objective: Objec
 
 def _choose_metric(objective: Objective) -> AnyMetric:
     """Return the metric that stands for an objective without costs."""
+    if objective.custom_loss:
+        return Metric.CUSTOM_LOSS
     if objective.quantile:
         return RegressionMetric.PINBALL_LOSS
     if objective.capacity:

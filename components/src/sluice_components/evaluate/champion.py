@@ -55,12 +55,13 @@ from sluice_components.holdout_predictions import (
     predict_numbers,
 )
 from sluice_components.model_inputs import class_text, fit_rows, select_inputs, select_truth
-from sluice_components.objective import apply_quantile
+from sluice_components.objective import apply_objective
 from sluice_components.progress import report_progress
 from sluice_components.project.checks import Champion, Rejection
 from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.row_hashes import find_seen_rows
 from sluice_components.row_units import RowUnits
+from sluice_components.train.own_training import fit_again
 
 MODEL_FILE = "model.pkl"
 MIN_NEW_SHARE: Final = 0.5
@@ -156,11 +157,12 @@ class Challenger:
                 predict_numbers(one.model, inputs, truth, one.interval, one.rule)
                 for inputs, truth in batches
             )
-            return apply_quantile(numbers, self.objective)
-        return join_predictions(
+            return apply_objective(numbers, self.objective)
+        said = join_predictions(
             predict_holdout(one.model, inputs, truth, classes, one.rule)
             for inputs, truth in batches
         )
+        return apply_objective(said, self.objective)
 
     def _iter_inputs(
         self, champion: ChampionModel | None
@@ -313,7 +315,8 @@ def _is_harm_binding(champion: ModelPackage, challenger: Challenger) -> bool:
         old.loss,
         old.quantile,
     )
-    return is_changed or old.goal is Goal.DETECT or any((old.costs, old.capacity, old.weight))
+    settings = (old.costs, old.capacity, old.weight, old.custom_loss)
+    return is_changed or old.goal is Goal.DETECT or any(settings)
 
 
 def _add_verdict(found: Comparison, judged: Comparison, *, is_binding: bool) -> Comparison:
@@ -436,6 +439,8 @@ def _fit_again(champion: ChampionModel, history: History, new: Any) -> ChampionM
     truth = select_truth(rows, history.target, champion.model)
     try:
         with warnings.catch_warnings(action="ignore"):
+            if own := fit_again(champion.model, rows):
+                return replace(champion, model=own)
             model = clone(champion.model)
             if history.chooses_calendar:
                 _copy_calendar(new, model)

@@ -5,7 +5,7 @@ Each interval is for `new - champion`, with the sign chosen so that higher is be
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
@@ -15,6 +15,8 @@ from sluice_components.evaluate.metrics import (
     CONFUSION_METRICS,
     RANKING_METRICS,
     ROW_METRICS,
+    find_custom_losses,
+    measure,
     positive_classes,
     rank_rows,
 )
@@ -32,6 +34,9 @@ TABLE_DRAWS: Final = 1000
 """Bootstrap draws for confusion matrices, which are cheap to resample."""
 RANKING_DRAWS: Final = 400
 """Bootstrap draws for ranking and regression metrics. Each needs a pass over all rows."""
+_ROW_LOSSES: Final[dict[str, Callable[[Any], Numbers | None]]] = {
+    metric.value: compute for metric, compute in (*ROW_METRICS.items(), *ROW_ERRORS.items())
+} | {Metric.CUSTOM_LOSS.value: find_custom_losses}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,16 +64,13 @@ def paired_interval(
     match metric, new, champion:
         case Metric.ACCURACY, Predictions(), Predictions():
             return _proportion_interval(new, champion, confidence)
-        case Metric(), Predictions(), Predictions() if metric in ROW_METRICS:
-            losses = ROW_METRICS[metric](new), ROW_METRICS[metric](champion)
-            return mean_interval(*losses, confidence)
+        case _ if compute := _ROW_LOSSES.get(metric.value):
+            fits = measure(metric, new) is not None
+            return mean_interval(compute(new), compute(champion), confidence) if fits else None
         case Metric(), Predictions(), Predictions():
             draws = _resample_tables if metric in CONFUSION_METRICS else _resample_rankings
             return _bootstrap_interval(draws(metric, (new, champion), random), confidence)
         case RegressionMetric(), RegressionPredictions(), RegressionPredictions():
-            if metric in ROW_ERRORS:
-                losses = ROW_ERRORS[metric](new), ROW_ERRORS[metric](champion)
-                return mean_interval(*losses, confidence)
             return _bootstrap_interval(_resample_rows(metric, (new, champion), random), confidence)
         case _:
             return None

@@ -13,12 +13,14 @@ from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
+from sluice_core.loss import is_valid
 
 from sluice_components.evaluate.regression_metrics import measure_regression
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
+    compute_custom_losses,
 )
 from sluice_components.project.metrics import AnyMetric, Metric, RegressionMetric
 
@@ -30,6 +32,9 @@ _OPTIONAL: Final = frozenset({RegressionMetric.RANK_CORRELATION})
 
 def measure(metric: AnyMetric, predictions: AnyPredictions) -> float | None:
     """Return the metric, or None if it is undefined for this model and these rows."""
+    if metric == Metric.CUSTOM_LOSS:
+        losses = find_custom_losses(predictions)
+        return None if losses is None else float(losses.mean())
     match metric, predictions:
         case RegressionMetric(), RegressionPredictions():
             return measure_regression(metric, predictions)
@@ -37,6 +42,12 @@ def measure(metric: AnyMetric, predictions: AnyPredictions) -> float | None:
             return _measure_classes(metric, predictions)
         case _:
             return None
+
+
+def find_custom_losses(predictions: AnyPredictions) -> Numbers | None:
+    """Return each row's custom loss, or None unless all of them are valid."""
+    losses = compute_custom_losses(predictions) if predictions.rows else None
+    return losses if losses is not None and is_valid(losses).all() else None
 
 
 def _measure_classes(metric: Metric, predictions: Predictions) -> float | None:

@@ -1,11 +1,15 @@
 """Determines a trained model's objective, and checks that the model can serve it."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any, Final
 
 import numpy as np
 from numpy.typing import NDArray
 from sklearn.pipeline import Pipeline
+from sluice_core.errors import SpecError
+from sluice_core.loss import TURN_AROUND, is_valid
+from sluice_core.text import format_count
 from sluice_package.objective import (
     Goal,
     Objective,
@@ -27,6 +31,7 @@ from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
     RegressionPredictions,
+    compute_custom_losses,
     predict_again,
 )
 from sluice_components.model_inputs import class_text
@@ -83,6 +88,29 @@ def check_probabilities(objective: Objective) -> CheckResult | None:
         "has `predict_proba`"
     )
     return CheckResult(name="probabilities", state=CheckState.FAILED, reason=reason)
+
+
+def check_loss(said: AnyPredictions) -> CheckResult | None:
+    """Reject a model whose custom loss cannot be trusted on the hold-out."""
+    if said.loss is None or (losses := compute_custom_losses(said)) is None:
+        return None
+    changes: dict[str, Any] = {"predicted": said.truth}
+    if isinstance(said, Predictions):
+        changes["probability"] = np.eye(len(said.classes))[said.truth]
+    perfect = np.nan_to_num(np.asarray(compute_custom_losses(replace(said, **changes)))).clip(0)
+    try:
+        said.loss.check(said.classes if isinstance(said, Predictions) else ())
+    except SpecError as error:
+        reason = str(error)
+    else:
+        if invalid := int((~is_valid(losses)).sum()):
+            rows = format_count(invalid, "hold-out row")
+            reason = f"the loss is negative or not a finite number in {rows}; define it for them"
+        elif perfect.sum() > (1 + 1e-9) * losses.sum():
+            reason = f"perfect predictions have a higher loss than this model's; {TURN_AROUND}"
+        else:
+            return None
+    return CheckResult(name="loss", state=CheckState.FAILED, reason=reason)
 
 
 def check_outlier(learned: NDArray[Any], said: AnyPredictions) -> CheckResult | None:

@@ -19,6 +19,7 @@ from sluice_package.shares import Floats
 from sluice_package.summary import CONFIDENCE_BINS
 from sluice_package.variation import DAY
 
+from sluice_components.evaluate.metrics import find_custom_losses
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,
@@ -64,6 +65,12 @@ def measure_performance(
             calibration=calibration,
         )
     rows, measures = _define_measures(said, found.cap)
+    if (losses := find_custom_losses(said)) is not None:
+        cap = max(CAP_FACTOR * losses.mean(), np.quantile(losses, CAP_QUANTILE)) or 1
+        rows, measures = (
+            rows._replace(losses=losses),
+            [*measures, Measure(kind=Kind.CUSTOM, limit=cap)],
+        )
     fitted = tuple(_fit_measure(one, rows, times) for one in measures)
     found = found.model_copy(update={"measures": fitted})
     if groups is not None and groups.any():

@@ -43,6 +43,7 @@ from sluice_components.evaluate.objective_checks import (
     check_beats_constant,
     check_detection,
     check_harm,
+    check_loss,
     check_losses,
     check_outlier,
     check_probabilities,
@@ -76,10 +77,11 @@ from sluice_components.model_inputs import (
     select_inputs,
     select_truth,
 )
-from sluice_components.objective import apply_quantile
+from sluice_components.objective import apply_objective
 from sluice_components.parameter import unpack
 from sluice_components.personal import hide_groups
 from sluice_components.project.checks import Acceptance, Champion, Checks
+from sluice_components.project.metrics import Metric
 from sluice_components.project.target import StatedObjective
 from sluice_components.registry import Reference, folder_at
 from sluice_components.reviewed_rows import drop_reviewed
@@ -185,9 +187,10 @@ def evaluate(
     predictions = _predict(challenger)
     learned = _read_truth(drop_reviewed(train.frame), config.target, model)
     objective = build_objective(model, learned, predictions, config.objective)
-    predictions = apply_quantile(predictions, objective)
+    predictions = apply_objective(predictions, objective)
     challenger = replace(challenger, objective=objective)
     ruled = [rule.metric.value for rule in config.acceptance]
+    ruled += [Metric.CUSTOM_LOSS.value] * bool(objective.custom_loss)
     metrics = _put_first(ruled, measure_all(predictions, ruled))
     constant = build_constant(_read_truth(train.frame, config.target, model), predictions)
     required = constant if config.checks.constant else None
@@ -236,6 +239,7 @@ def evaluate(
         check_beats_constant(examined, required, objective),
         check_outlier(learned, predictions),
         check_probabilities(objective),
+        check_loss(predictions),
         check_detection(examined, objective, is_refused=config.checks.detection and not is_exempt),
         check_losses(compared.losses, is_refused=config.checks.objective),
     )

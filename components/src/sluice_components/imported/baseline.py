@@ -30,7 +30,7 @@ from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.model_inputs import class_text
 from sluice_components.objective import (
-    apply_quantile,
+    apply_objective,
     apply_stated,
     measure_error_cap,
 )
@@ -87,7 +87,7 @@ def measure_quality(
         said = predict_holdout(model, rows, truth, find_classes(model, truth))
     found: AnyPredictions = said or predict_numbers(model, rows, rows[target].to_numpy())
     if stated and stated.quantile:
-        found = apply_quantile(found, Objective(goal=stated.goal).with_quantile(stated.quantile))
+        found = apply_objective(found, Objective(goal=stated.goal).with_quantile(stated.quantile))
     metrics = measure_all(found)
     if constant := build_constant(truth if contract.classes else found.truth, found):
         check = check_baseline(found, constant, metrics, remedy=_REMEDY)

@@ -16,6 +16,7 @@ _NO_RANKING: Final = (
     "the model has no probabilities or scores, or the hold-out has only one class; choose another "
     "metric or estimator"
 )
+_NO_LOSS: Final = "`objective.loss` is not set, or is invalid for some rows; set or correct it"
 
 
 class _DefinedMetric(StrEnum):
@@ -49,6 +50,7 @@ class Metric(_DefinedMetric):
     AVERAGE_PRECISION = "average_precision", 1, _NO_RANKING
     BRIER = "brier", -1, _NO_PROBABILITIES
     LOG_LOSS = "log_loss", -1, _NO_PROBABILITIES
+    CUSTOM_LOSS = "custom_loss", -1, _NO_LOSS
 
 
 class RegressionMetric(_DefinedMetric):
@@ -70,6 +72,7 @@ class RegressionMetric(_DefinedMetric):
         "the model has no prediction intervals; check `target.interval`, or choose another metric",
     )
     PINBALL_LOSS = "pinball_loss", -1, "the model forecasts no quantile; set `objective.quantile`"
+    CUSTOM_LOSS = "custom_loss", -1, _NO_LOSS
 
 
 class ServingMetric(_DefinedMetric):
@@ -95,7 +98,7 @@ def parse_metric(
     try:
         return parse(value)
     except ValidationError:
-        *names, last = (repr(metric.value) for metric in (*Metric, *RegressionMetric, *others))
+        *names, last = dict.fromkeys(repr(m.value) for m in (*Metric, *RegressionMetric, *others))
         expected = {"expected": f"{', '.join(names)} or {last}"}
         raise PydanticCustomError("enum", "Input should be {expected}", expected) from None
 

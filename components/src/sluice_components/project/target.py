@@ -16,6 +16,7 @@ from pydantic import (
 )
 from pydantic.json_schema import WithJsonSchema
 from sluice_base.errors import InvalidValueError
+from sluice_core.errors import SpecError
 from sluice_package.objective import (
     Goal,
 )
@@ -123,6 +124,23 @@ def _require_cost(value: float) -> float:
     return value
 
 
+def _require_loss(value: object) -> object:
+    from sluice_core.loss import RowLoss  # noqa: PLC0415 - NumPy is slow to import
+
+    if callable(value):
+        raise InvalidValueError(
+            "the loss must be text, because rollouts run no Python function; write it as an"
+            " expression such as `abs(prediction - label) > 0.1 * label`",
+            code="InvalidLoss",
+        )
+    try:
+        if isinstance(value, str):
+            RowLoss(value).check()
+    except SpecError as error:
+        raise InvalidValueError(str(error), code="InvalidLoss") from None
+    return value
+
+
 class ErrorCosts(Section):
     """The costs of a binary classifier's errors, in any one unit."""
 
@@ -145,6 +163,11 @@ class StatedObjective(Section):
     """For `detect` and `score`: the share of top-scoring rows that you act on, such as 0.01."""
     weight: ColumnName | None = Field(default=None, exclude_if=lambda value: not value)
     """A numeric column by which comparisons weight each row. It does not affect the fit."""
+    loss: Annotated[str | None, BeforeValidator(_require_loss)] = Field(
+        default=None, exclude_if=lambda value: not value
+    )
+    """Your own loss of one row, such as `abs(prediction - label) > 0.1 * label`. Its mean is the
+    metric `custom_loss`, which decides tuning, comparisons and rollouts."""
     inferred: bool = Field(default=False, exclude_if=lambda value: not value)
     """Whether `sluice.train` chose the goal, so that it does not count as your declaration."""
 
@@ -153,6 +176,11 @@ class StatedObjective(Section):
         if self.quantile and self.goal is not Goal.AMOUNT:
             raise InvalidValueError(
                 "`quantile` requires the goal `amount`", code="ConflictingFields"
+            )
+        if self.loss and (self.costs or self.quantile or self.capacity):
+            raise InvalidValueError(
+                "`loss` replaces `costs`, `quantile` and `capacity`; remove one of them",
+                code="ConflictingFields",
             )
         if self.capacity and (self.costs or self.goal not in {Goal.DETECT, Goal.SCORE}):
             raise InvalidValueError(

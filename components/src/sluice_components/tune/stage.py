@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import pandas as pd
+from sluice_core.loss import RowLoss
 from sluice_core.text import format_count
 from sluice_package.portable.output_rule import OutputRule
 
@@ -26,7 +27,7 @@ from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
 from sluice_components.project.estimator import Estimator, SearchMethod, Tune
 from sluice_components.project.features import Features
-from sluice_components.project.metrics import Metric
+from sluice_components.project.metrics import Metric, RegressionMetric
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.stage import drop_features, part_rows, train_plain
 from sluice_components.tune.division import Share
@@ -124,11 +125,14 @@ def _set_up(source: str, plan: Plain, search: Plain, files: Sequence[str]) -> Se
     found = read_findings(files) if files else _select_features(source, plan)
     plan = {**plan, "features": found.features}
     tune = Tune.model_validate(search["tune"])
+    metric = tune.metric or Metric.ROC_AUC
     trials = Trials(
         source=source,
         features=Features.model_validate(plan["features"]),
         target=plan["target"],
-        metric=tune.metric or Metric.ROC_AUC,
+        # Both tasks have the metric `custom_loss`.
+        metric=RegressionMetric(metric) if search.get("is_numeric") else metric,
+        loss=RowLoss(**search["loss"]) if "loss" in search else None,
         folds=tune.folds,
         seed=int(plan["seed"]),
         time=search.get("time"),

@@ -8,7 +8,7 @@ import json
 import math
 import time
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,6 +17,7 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sklearn.model_selection import KFold, StratifiedKFold
+from sluice_core.loss import RowLoss
 from sluice_package.atomic_write import write_atomically
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
 
@@ -62,6 +63,8 @@ class Trials:
     """Coverage of prediction intervals. Their calibration rows are excluded from the search."""
     rule: OutputRule = NO_RULE
     """Applied to every prediction, as in serving."""
+    loss: RowLoss | None = None
+    """The objective's custom loss."""
 
 
 class Bar(NamedTuple):
@@ -157,7 +160,7 @@ def _score_fold(trials: Trials, estimator: Estimator, number: int) -> float:
         estimator=estimator,
         seed=trials.seed,
     ).model
-    value = measure(trials.metric, _predict(model, frame[held], trials))
+    value = measure(trials.metric, replace(_predict(model, frame[held], trials), loss=trials.loss))
     if value is None:
         raise TrainingError(
             f"{trials.metric} cannot be computed for {estimator.class_}",

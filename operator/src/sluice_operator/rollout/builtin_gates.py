@@ -75,15 +75,15 @@ def add_builtin_gates(
     for added in gates[len(spec.gates) :]:
         if added.metric is Metric.REJECTION_RATE and spec.model.is_relayed:
             whole = _await_rejections(whole, added)
-        elif added.metric in WEIGHTED_METRICS:
+        elif added.metric in WEIGHTED_METRICS or added.loss:
             whole = _await_weights(whole, added)
     return whole
 
 
 def _await_weights(spec: Spec, weighted: Gate) -> Spec:
-    """Require the weighted gate wherever the policy requires a Paired gate on quality.
+    """Require a weighted or custom gate wherever the policy requires a Paired gate on quality.
 
-    An unweighted gate can prove a candidate Safe that loses the heavy rows.
+    Another gate can prove a candidate Safe that loses the heavy rows, or by the user's own loss.
     """
     quality = find_quality_gates(spec, with_kpi=False)
     paired = {one.name: one for one in quality if one.comparison is Comparison.PAIRED}

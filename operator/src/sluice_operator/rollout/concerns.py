@@ -115,20 +115,23 @@ def needs_proof(spec: Spec, gate: Gate) -> bool:
 def doubt_unweighted(
     spec: Spec, status: Status, gate: Gate, state: GateState, rules: int
 ) -> Concern | None:
-    """Withhold a Safe verdict on split traffic that would replace the proof by weight."""
-    weight = status.objective and status.objective.weight
-    if not (weight and rules >= PROOF_RULES and needs_checks(status, gate)):
+    """Withhold a Safe verdict on split traffic that would replace a proof that needs pairs."""
+    objective = status.objective
+    if not (objective and rules >= PROOF_RULES and needs_checks(status, gate)):
         return None
     if can_tally(gate) or state.evidence.verdict is not Verdict.SAFE or not needs_proof(spec, gate):
         return None
-    is_settled = status.has_accepted(gate.name, Concern.UNWEIGHTED) or any(
+    if not (objective.weight or objective.custom_loss):
+        return None
+    concern = Concern.UNWEIGHTED if objective.weight else Concern.LOSS_NOT_JUDGED
+    is_settled = status.has_accepted(gate.name, concern) or any(
         one.role is GateRole.OBSERVE
         or get_verdict(status, one.name) is Verdict.SAFE
         or status.has_accepted(one.name)
         for one in spec.gates
-        if one.metric in WEIGHTED_METRICS
+        if (one.metric in WEIGHTED_METRICS if objective.weight else one.loss)
     )
-    return None if is_settled else Concern.UNWEIGHTED
+    return None if is_settled else concern
 
 
 def find_open_gates(spec: Spec, status: Status) -> tuple[str, ...]:

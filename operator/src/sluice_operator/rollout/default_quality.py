@@ -76,10 +76,10 @@ def rename_gate(gate: Gate, taken: Collection[str]) -> Gate:
 
 
 def _waits_for_quality(spec: Spec, objective: ModelObjective | None) -> bool:
-    """Return whether the spec's own gates decide. Only pairs can be judged by weight."""
-    is_weighted = objective is not None and objective.weight
+    """Return whether the spec's own gates decide. A weight or a custom loss needs pairs."""
+    needs_pairs = objective is not None and (objective.weight or objective.custom_loss)
     return any(
-        needs_proof(spec, gate) and (gate.comparison is Comparison.PAIRED or not is_weighted)
+        needs_proof(spec, gate) and (gate.comparison is Comparison.PAIRED or not needs_pairs)
         for gate in find_quality_gates(spec)
     )
 

@@ -59,6 +59,7 @@ class ObjectiveInterface(BaseModel):
     quantile: float | None = None
     capacity: float | None = None
     weight: str | None = None
+    custom_loss: str | None = None
 
 
 class ExampleInterface(BaseModel):

@@ -20,7 +20,7 @@ def find_objective_changes(stable: ModelInterface, candidate: ModelInterface) ->
     if old.goal != new.goal:
         detail = f"its objective changed from {old.goal} to {new.goal}"
         yield Change(f"objective/{new.goal}", detail, is_breaking)
-    elif old.loss != new.loss and old.quantile == new.quantile:
+    elif old.loss != new.loss and old.quantile == new.quantile and not new.custom_loss:
         detail = f"it minimizes the {new.loss} instead of the {old.loss} error"
         yield Change(f"objective/{new.loss}", detail, is_breaking)
     elif old.goal == DETECT and old.positive != new.positive and new.positive in stable.classes:
@@ -32,7 +32,7 @@ def find_objective_changes(stable: ModelInterface, candidate: ModelInterface) ->
 
 
 def _find_changed_settings(old: ObjectiveInterface, new: ObjectiveInterface) -> Iterator[Change]:
-    for name in ("quantile", "capacity", "weight"):
+    for name in ("quantile", "capacity", "weight", "custom_loss"):
         before, after = (
             repr(one) if one else "none" for one in (getattr(old, name), getattr(new, name))
         )
@@ -71,4 +71,5 @@ def convert_objective(given: ObjectiveInterface) -> ModelObjective:
         quantile=given.quantile,
         capacity=given.capacity,
         weight=given.weight,
+        custom_loss=given.custom_loss,
     )

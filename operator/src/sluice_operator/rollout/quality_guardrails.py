@@ -35,12 +35,13 @@ def list_quality_guardrails(
     own, plan = find_quality_gates(spec, with_kpi=False), spec.strategy.plan
     has_shadow = any(step.mirror and step.mirror.percent for step in plan)
     metric = choose_quality_metric(known)
-    replacing = {metric} if known.quantile or known.capacity else {metric, *PAIRED_ONLY}
+    is_special = known.quantile or known.capacity or known.custom_loss
+    replacing = {metric} if is_special else {metric, *PAIRED_ONLY}
     is_replaced = any(not objective or gate.metric in replacing for gate in own)
     taken = {gate.metric for gate in spec.gates}
     if has_shadow and not is_replaced:
         taken.add(metric)
-        main = _build_shadow_gate(metric, known.costs, is_second=bool(own))
+        main = _build_shadow_gate(metric, known, is_second=bool(own))
         yield main.model_copy(update={"on_harm": OnHarm.PAUSE}) if known.weight else main
     # A Paired gate gets no data after the shadow, so the canary still needs its guardrail.
     has_canary = any(step.set_weight and step.set_weight < ALL_TRAFFIC for step in plan)
@@ -54,16 +55,15 @@ def list_quality_guardrails(
 
 
 @lru_cache
-def _build_shadow_gate(
-    metric: Metric, costs: tuple[float, float] | None, *, is_second: bool
-) -> Gate:
+def _build_shadow_gate(metric: Metric, objective: ModelObjective, *, is_second: bool) -> Gate:
     """Build the gate. Beside an own gate on another metric, only lost detections roll back."""
     margin = METRICS[metric].margins[Comparison.PAIRED]
     return Gate(
         name=SHADOW_QUALITY,
         metric=metric,
         comparison=Comparison.PAIRED,
-        costs=round_costs(costs) if costs else None,
+        costs=round_costs(objective.costs) if objective.costs else None,
+        loss=objective.custom_loss,
         margin=margin,
         tolerance=margin / 2,
         alpha=ALPHA,

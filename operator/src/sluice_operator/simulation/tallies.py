@@ -45,6 +45,7 @@ _MATURE = 2**40
 _ASSUMED_SETTINGS: Mapping[str, Mapping[str, Any]] = {
     Metric.PINBALL_LOSS: {"quantile": 0.5},
     Metric.TOP_PRECISION: {"capacity": PREVALENCE},
+    Metric.CUSTOM_LOSS: {"custom_loss": "prediction != label"},
     **{one: {"weight": "weight", "weighted_metric": Metric.ACCURACY} for one in WEIGHTED_METRICS},
 }
 """A rehearsal has no objective, and its rows have no weights."""

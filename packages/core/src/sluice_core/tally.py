@@ -43,6 +43,7 @@ class ModelObjective:
     quantile: Annotated[float | None, Field(exclude_if=operator.not_)] = None
     capacity: Annotated[float | None, Field(exclude_if=operator.not_)] = None
     weight: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    custom_loss: Annotated[str | None, Field(exclude_if=operator.not_)] = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,6 +67,7 @@ class TallyQuery:
     """These three are the objective's, if the metric uses them."""
     weighted_metric: Annotated[str | None, Field(exclude_if=operator.not_)] = None
     """The metric whose losses are multiplied by the weights."""
+    custom_loss: Annotated[str | None, Field(exclude_if=operator.not_)] = None
 
 
 class ReviewRows(StrEnum):
@@ -171,7 +173,7 @@ class Tally:
     ] = field(default_factory=dict)
     """What both sums of losses lack, by column and segment, in one cohort."""
     cubes: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
-    """For weighted amounts: the summed cubes of the candidate's loss minus stable's."""
+    """For weighted amounts and custom losses: the summed cubes of the candidate's extra loss."""
     ranking_loss: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
     """In a shadow, whose ranks are approximate: the exact loss of ROC AUC on its latest pairs."""
     repeats: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
@@ -181,6 +183,9 @@ class Tally:
     """For a weighted metric in a shadow: how many pairs have a valid weight, and how many none."""
     unweighted: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0, 0)
     """For the pairs without a weight: the sum of the candidate's extra loss, and of its squares."""
+    loss_checks: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0,) * 5
+    """For a custom loss: its sums for stable, the candidate and perfect predictions, the rows in
+    which it is invalid, and the squares that corrections have subtracted."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
     matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """See `TallyQuery` for both."""

@@ -41,6 +41,7 @@ def build_gate_query(
         capacity=objective.capacity if metric is Metric.TOP_PRECISION else None,
         weight=objective.weight if is_weighted else None,
         weighted_metric=metric.value if is_weighted else None,
+        custom_loss=objective.custom_loss if is_weighted else gate.loss,
     )
 
 
@@ -118,7 +119,8 @@ def _describe_source(gate: Gate) -> str:
     if counters := gate.counters:
         return f"{counters.bad} of {counters.total} by {counters.label}"
     cap = get_error_cap(gate) if gate.metric in PAIRED_ONLY else None
-    parts = (gate.labels and gate.labels.default, get_costs(gate), cap)
+    parts: tuple[object, ...] = (gate.labels and gate.labels.default, get_costs(gate), cap)
+    parts += (gate.loss,) if gate.loss else ()
     return repr(parts) if any(parts) else ""
 
 

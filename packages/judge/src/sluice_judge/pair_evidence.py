@@ -49,6 +49,8 @@ class Concern(StrEnum):
     """A gate on split traffic is Safe only if copies of a row count as new evidence."""
     UNWEIGHTED = "Unweighted"
     """A gate on split traffic is Safe, but nothing has judged the objective's weight."""
+    LOSS_NOT_JUDGED = "LossNotJudged"
+    """A gate on split traffic is Safe, but nothing has judged the objective's custom loss."""
     SHARED_FAILURES = "SharedFailures"
     """Both servers exceed a limit on errors alike, so Harm is withheld."""
     WITHDRAWN = "Withdrawn"
@@ -107,6 +109,10 @@ FINDINGS = {
         "gives no verdict, because split traffic cannot be judged by the objective's weight; add a"
         " shadow that waits for a Paired gate, or accept the unweighted result"
     ),
+    Concern.LOSS_NOT_JUDGED: (
+        "gives no verdict, because split traffic cannot be judged by the objective's custom loss;"
+        " add a shadow that waits for a CustomLoss gate, or accept the result by this metric"
+    ),
     Concern.SHARED_FAILURES: "found that stable fails as often as the candidate, above the limit",
     Concern.WITHDRAWN: "is no longer Safe, because of later or corrected labels",
     Concern.SUSPECTED: "suspects harm or a trade-off, and needs more data",
@@ -125,6 +131,7 @@ class LabelProblem(StrEnum):
     SILENT_FEED = "SilentFeed"
     INVERTED = "InvertedLabels"
     NO_WEIGHTS = "NoWeights"
+    INVALID_LOSS = "InvalidLoss"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

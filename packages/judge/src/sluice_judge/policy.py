@@ -56,6 +56,8 @@ _DRAFTED_CLASSES = Gate(
 
 def choose_quality_metric(objective: ModelObjective) -> Metric:
     """Return the metric that measures what a model is for."""
+    if objective.custom_loss:
+        return Metric.CUSTOM_LOSS
     if objective.quantile or objective.capacity:
         return Metric.PINBALL_LOSS if objective.quantile else Metric.TOP_PRECISION
     if objective.goal == AMOUNT:
@@ -96,7 +98,7 @@ def round_costs(costs: tuple[float, float]) -> ErrorCosts:
 @lru_cache
 def build_canary_gates(objective: ModelObjective) -> tuple[Gate, ...]:
     """Return the guardrails for split traffic."""
-    if objective.quantile:  # split traffic has only absolute errors, which reward the median
+    if objective.quantile or objective.custom_loss:  # split traffic has only the usual errors
         return ()
     goal = DETECT if objective.costs or objective.capacity else objective.goal
     metric, margin, tolerance = _CANARY.get(goal, _CANARY[CLASSIFY])
@@ -110,14 +112,14 @@ def build_canary_gates(objective: ModelObjective) -> tuple[Gate, ...]:
 
 def list_aspects(objective: ModelObjective) -> Iterator[Gate]:
     """Yield the built-in guardrails on what the objective's main metric can hide."""
-    if objective.goal == CLASSIFY and not objective.costs:
+    if objective.goal == CLASSIFY and not (objective.costs or objective.custom_loss):
         # Any model that finds more of the smaller of two classes loses recall of the larger one.
         yield _CLASSES.model_copy(update={"positive": objective.minority})
     if objective.has_probabilities:
         yield from (_BRIER, _RANKING)
     if objective.has_probabilities and objective.goal != CLASSIFY:
         yield _TOTAL_OF_SCORES
-    if objective.has_total and not objective.quantile:
+    if objective.has_total and not (objective.quantile or objective.custom_loss):
         yield _TOTAL
 
 
@@ -154,6 +156,7 @@ def build_main_gate(objective: ModelObjective, margin: float) -> Gate:
         # Losing light rows to win heavy ones is a trade-off. The weighted gate decides on harm.
         on_harm=OnHarm.PAUSE if objective.weight else None,
         costs=round_costs(objective.costs) if objective.costs else None,
+        loss=objective.custom_loss,
     )
 
 

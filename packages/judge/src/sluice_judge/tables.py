@@ -60,6 +60,8 @@ class PairTable:
     segments: Mapping[str, Values] = field(default_factory=dict)
     weights: FloatArray | None = None
     """The values of the objective's weight column."""
+    losses: FloatArray | None = None
+    """The custom loss of stable, the candidate and a perfect prediction, if it is known already."""
     repeats: float = 0.0
     """See `Tally.repeats`."""
 
@@ -221,6 +223,7 @@ class PairTable:
                 np.nan if labels.dtype.kind == "f" else "", len(places)
             ),
             labels=labels,
+            losses=None if self.losses is None else self.losses.take(places, axis=1),
             segments={name: self.segments[name][places] for name in columns},
         )
 

@@ -26,6 +26,10 @@ class Kind(StrEnum):
     """The same for the other rows. Uninformative probabilities can be right on average."""
     TOTAL = "total-ratio"
     """The predicted total relative to the true total."""
+    CUSTOM = "custom-loss"
+    """The capped mean of the objective's custom loss."""
+    INVALID = "invalid-loss"
+    """The rows in which that loss is invalid. They are counted, but have no baseline."""
 
 
 class LabelledRows(NamedTuple):
@@ -34,6 +38,8 @@ class LabelledRows(NamedTuple):
     truth: NDArray[Any]
     predicted: NDArray[Any]
     confidences: Floats
+    losses: Floats | None = None
+    """The objective's custom loss of each row, or infinity where it is invalid."""
 
 
 def compute_error_losses(errors: Floats, quantile: float | None) -> Floats:
@@ -74,21 +80,31 @@ class Measure(BaseModel):
         """Whether the measure is a share of rows, for which higher is better."""
         return self.kind in {Kind.RECALL, Kind.PRECISION}
 
+    @property
+    def is_loss(self) -> bool:
+        """Whether the measure is a mean loss, for which lower is better."""
+        return self.kind in {Kind.LOSS, Kind.CUSTOM}
+
     def score(self, rows: LabelledRows) -> Floats:
         """Return 1, the numerator and the denominator of each row, or zeros if it does not count.
 
         Shapes: result: (3, rows).
         """
-        truth, predicted, confidences = rows
+        truth, predicted, confidences, losses = rows
         counts: Any = np.ones(len(truth), dtype=bool)
         below: Any = counts
         if self.is_share:
             counts = (truth if self.kind is Kind.RECALL else predicted) == self.subject
             above = truth == predicted
+        elif self.kind is Kind.INVALID:
+            above = counts = np.asarray(losses) == np.inf
         elif self.limit is None:
             above = truth != predicted
         elif self.kind is Kind.LOSS:
             above = np.minimum(compute_error_losses(truth - predicted, self.quantile), self.limit)
+        elif self.kind is Kind.CUSTOM:
+            assert losses is not None
+            above = np.minimum(losses, self.limit)
         elif self.kind is Kind.TOTAL:
             above, below = np.clip([predicted, truth], -self.limit, self.limit)
         else:

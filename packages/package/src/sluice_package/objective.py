@@ -91,6 +91,8 @@ class Objective(BaseModel):
     """The share of the rows, from the highest score, on which users can act."""
     weight: str | None = Field(default=None, exclude_if=operator.not_)
     """The column that states how much each row counts."""
+    custom_loss: str | None = Field(default=None, exclude_if=operator.not_)
+    """The user's own loss of one row, as an expression. It replaces the goal's main measure."""
 
     @property
     def needs_scores(self) -> bool:
@@ -123,6 +125,8 @@ class Objective(BaseModel):
                 f"rank the class {self.positive!r}, measured by precision in the top"
                 f" {100 * self.capacity:g}% of the rows"
             )
+        if self.custom_loss:
+            text = f"minimize the loss `{self.custom_loss}`"
         if self.weight:
             text += f", with rows weighted by {self.weight!r}"
         if self.costs is None:

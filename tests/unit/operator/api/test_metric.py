@@ -15,6 +15,7 @@ from support.messages import raises
 
 NEEDS = {
     Metric.BUSINESS_KPI: {"kpi": FIGURE},
+    Metric.CUSTOM_LOSS: {"loss": "abs(prediction - label)"},
     Metric.COUNTERS: {"counters": COUNTERS},
     Metric.COST: {"costs": {"falsePositive": "1", "falseNegative": "20"}},
 }

@@ -57,7 +57,12 @@ def compare(  # noqa: PLR0913 - one argument per option
         _choice("what the models are for", "inferred", "classify", "detect", "score", "amount"),
     ] = None,
     loss: Annotated[
-        str | None, _choice("the error of an amount", "squared", "squared", "absolute")
+        str | None,
+        typer.Option(
+            help="squared, absolute, or an expression such as 'abs(prediction - label) > 5'",
+            show_default="that of the objective",
+            autocompletion=lambda: ("squared", "absolute"),
+        ),
     ] = None,
     quantile: Annotated[
         float | None, typer.Option(help="the quantile that both models forecast, such as 0.9")
@@ -87,6 +92,10 @@ def compare(  # noqa: PLR0913 - one argument per option
             metavar="KEY=VALUE", help="a format option, such as dates=day-first; may be repeated"
         ),
     ] = None,
+    explain: Annotated[
+        bool,
+        typer.Option("--explain", help="search the other columns for where the candidate is worse"),
+    ] = False,
     html: Annotated[Path | None, typer.Option(help="write an HTML report to this file")] = None,
     exit_code: Annotated[
         bool,

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_package.holdout_measures import Kind, Measure
+from sluice_package.holdout_measures import Measure
 
 PROOF_ERRORS: Final = 3
 """Standard errors by which a baseline must be better, so that a lucky one becomes no anchor."""
@@ -60,7 +60,7 @@ class Anchors(BaseModel):
 def _rank(measure: Measure) -> float:
     if measure.is_share:
         return measure.value
-    return -measure.value if measure.kind is Kind.LOSS else -abs(measure.value - 1)
+    return -measure.value if measure.is_loss else -abs(measure.value - 1)
 
 
 def _is_better(new: Measure, old: Measure) -> bool:

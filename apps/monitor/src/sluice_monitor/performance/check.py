@@ -260,6 +260,8 @@ def _prepare_objective(
     task = f"{plan.objective.goal} {reference.contract.target}"
     if reference.performance and reference.performance.quantile:
         task += f" at {reference.performance.quantile}"
+    if plan.objective.custom_loss:
+        task += f" by {plan.objective.custom_loss}"
     if anchors.task != task:
         anchors = Anchors(task=task)
     if summary.rows and (counts := plan.count_groups(reference, summary)) is not None:

@@ -17,7 +17,7 @@ from sluice_monitor.performance.collapse import CollapseTest
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.history import History
 from sluice_monitor.performance.labels import MISSED_LABELS, TOO_FEW_LABELS, Gap, Sample
-from sluice_monitor.performance.plan import Plan
+from sluice_monitor.performance.plan import INVALID_ROWS, Plan
 from sluice_monitor.performance.ratio import RatioTest
 
 CLASS_FACTOR: Final = 2
@@ -121,10 +121,11 @@ class ObjectiveCheck:
         return self.plan.objective.goal
 
     def _is_main(self, test: RatioTest) -> bool:
-        return not test.anchor and self._goal is not Goal.CLASSIFY
+        is_custom = test.baseline.kind is Kind.CUSTOM
+        return not test.anchor and (is_custom or self._goal is not Goal.CLASSIFY)
 
     def _choose(self, test: RatioTest) -> CollapseTest | Comparison:
-        if not self._is_main(test):
+        if not self._is_main(test) or test.baseline.is_loss:
             return test.comparison
         labels, predicted = self.sample.measures, self.state.predicted
         return CollapseTest(test=test, plan=self.plan, labels=labels, predicted=predicted)
@@ -199,12 +200,24 @@ class ObjectiveCheck:
         """Return why the absence of an alarm does not show that the objective is met."""
         if self.sample.bias and (self._goal is not Goal.CLASSIFY or self.state.reported):
             return self.sample.bias
+        if invalid := self._count_invalid():
+            return Gap(
+                "InvalidLoss",
+                f"The custom loss is negative or not a finite number in {invalid:,.0f} of the"
+                " latest week's labels. They count as large losses, but may hide decay.",
+            )
         results = [one for one in self._results if self._is_main(one.test)]
         if self._goal in {Goal.DETECT, Goal.SCORE} and (gap := self._check_evidence()):
             return gap
         if any(_is_doubtful(one.test, one.change) for one in results):
             return Gap("Inconclusive", "The labels so far neither prove nor rule out decay.")
         return None
+
+    def _count_invalid(self) -> float:
+        if INVALID_ROWS not in self.plan.measures or not len(self.sample.measures.rows):
+            return 0.0
+        found = self.plan.select(self.sample.measures, INVALID_ROWS)
+        return float(found.rows[found.ends > self.sample.measures.ends[0] - 7 * DAY].sum())
 
     def _check_evidence(self) -> Gap | None:
         title = "Recall" if self._goal is Goal.DETECT else "Calibration"

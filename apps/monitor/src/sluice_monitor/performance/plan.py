@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import numpy as np
+from sluice_core.loss import RowLoss, is_valid
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_package.bins import CategoryBins
 from sluice_package.holdout import HoldoutPerformance
@@ -20,6 +21,7 @@ from sluice_monitor.performance.scores import parse_amount
 WIDTH: Final = 6
 ROWS, ABOVE, BELOW, ABOVE_SQUARES, BELOW_SQUARES, PRODUCTS = range(WIDTH)
 """The columns of each measure: sums of its numerators (above) and denominators (below)."""
+INVALID_ROWS: Final = Measure(kind=Kind.INVALID)
 _DEMANDED: Final = {
     Goal.DETECT: {Kind.RECALL, Kind.PRECISION},
     Goal.CLASSIFY: {Kind.RECALL},
@@ -58,6 +60,11 @@ class Plan:
             np.array([parse(one.prediction) for one in answers], dtype=kind),
             np.array([one.confidence for one in answers], dtype=np.float64),
         )
+        if expression := self.objective.custom_loss:
+            losses = RowLoss(expression, self.objective.positive).compute(*rows[:3])
+            # An invalid loss counts as the worst, unless the label is not even a number.
+            worst = np.where(rows.truth == rows.truth, np.inf, np.nan)
+            rows = rows._replace(losses=np.where(is_valid(losses), losses, worst))
         columns = []
         for measure in self.measures:
             counts, above, below = measure.score(rows)
@@ -94,15 +101,18 @@ def build_plan(reference: Reference) -> Plan:
     if holdout is None or holdout.is_outdated:
         return Plan(objective=objective)
     loss = _measure_loss(holdout, is_classifier=bool(reference.contract.classes))
+    invalid = (INVALID_ROWS,) if objective.custom_loss else ()
     bins = reference.answers.get(PREDICTION)
     return Plan(
         objective=objective,
-        measures=(loss, *(one for one in known if _is_demanded(one, objective))),
+        measures=(loss, *(one for one in known if _is_demanded(one, objective)), *invalid),
         groups=bins.categories if known and isinstance(bins, CategoryBins) else (),
     )
 
 
 def _is_demanded(measure: Measure, objective: Objective) -> bool:
+    if measure.kind is Kind.CUSTOM:
+        return bool(objective.custom_loss)
     if measure.kind not in _DEMANDED[objective.goal]:
         return False
     if objective.goal is Goal.DETECT:

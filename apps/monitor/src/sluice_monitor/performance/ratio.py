@@ -148,6 +148,10 @@ class RatioTest:
             title = "Pinball loss" if known.quantile else title
             now, before = map(self.evidence.format_loss, (above / rows, known.value))
             return f"{title} is {now} {labels}, and was {before} {where}"
+        if known.kind is Kind.CUSTOM:
+            return (
+                f"The custom loss is {above / rows:.4g} {labels}, and was {known.value:.4g} {where}"
+            )
         if known.kind is Kind.TOTAL:
             now = f"{above / below:.0%} of" if below > 0 else f"{above:.4g} against {below:.4g} for"
             return (
@@ -208,7 +212,7 @@ def list_bounds(measure: Measure) -> tuple[Floats, Floats]:
 
     A total or a calibration that moves towards 1 has improved.
     """
-    if measure.is_share or measure.kind is Kind.LOSS:
+    if measure.is_share or measure.is_loss:
         return np.array([-1.0 if measure.is_share else 1.0]), np.array([measure.value])
     return np.array([1.0, -1.0]), np.array([max(measure.value, 1), min(measure.value, 1)])
 

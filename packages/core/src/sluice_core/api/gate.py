@@ -37,6 +37,8 @@ MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS = 8, 10
 """Columns by which one gate, and all gates together, are judged. The evidence of a column takes
 11,000 characters at most, which must fit into the rest of the checkpoint."""
 
+MAX_LOSS_LENGTH = 500
+
 ClassName = Annotated[str, Field(min_length=1, max_length=512)]
 ColumnName = Annotated[str, Field(min_length=1, max_length=128)]
 
@@ -183,6 +185,10 @@ class Gate(ApiModel):
     on split traffic, and ClassRecall: judge only the recall of this class."""
     costs: ErrorCosts | None = None
     """Cost: the costs of the two kinds of error."""
+    loss: Annotated[str, Field(min_length=1, max_length=MAX_LOSS_LENGTH)] | None = None
+    """CustomLoss: the loss of one row, which is at least 0 and lower for a better prediction. It is
+    an expression of `label`, and of `prediction` or the positive class's `probability`, such as
+    `abs(prediction - label) > 0.1 * label`."""
     kpi: KeyFigure | None = None
     """BusinessKPI: the business metric."""
     per_user: PerUser | None = None
@@ -199,7 +205,7 @@ class Gate(ApiModel):
     """MeanAbsoluteError and MeanSquaredError: how errors are measured."""
     by: Annotated[tuple[ColumnName, ...], Field(max_length=MAX_SEGMENT_COLUMNS)] | None = None
     """Paired and Relative Accuracy and MeanAbsoluteError, Detection, Cost, BrierScore, LogLoss,
-    MeanSquaredError, PinballLoss and TopPrecision: columns whose segments are also judged
+    MeanSquaredError, PinballLoss, TopPrecision and CustomLoss: columns whose segments are judged
     separately. Each is a model input, or one of the project's `slices` or `protected` columns. The
     gate is never Safe while one of them cannot be judged. Default: the candidate's `slices` and
     `protected` columns, which delay Safe until the step's `maxDuration` at most. `[]` turns
@@ -216,7 +222,7 @@ class Gate(ApiModel):
     PredictionShift it is the share of differing predictions (0.05). RejectionRate: the share of
     requests that the candidate rejects in addition to stable's (0.04). Detection (0.1) and
     ClassRecall (0.5): the share of stable's recall that is lost. Ranking: a loss of ROC AUC (0.02).
-    Cost, BrierScore, LogLoss, MeanSquaredError, PinballLoss and WeightedLoss (0.05),
+    Cost, BrierScore, LogLoss, MeanSquaredError, PinballLoss, CustomLoss and WeightedLoss (0.05),
     PredictedTotal, TopPrecision and WeightedRecall (0.1), and WeightedAccuracy (0.02): a share of
     stable's value.
     """
@@ -263,7 +269,7 @@ class Gate(ApiModel):
     def __repr_args__(self) -> Any:
         """Omit newer fields that are unset, because saved rehearsals are keyed by the `repr`."""
         given = super().__repr_args__()
-        newer = {"by", "error", "tolerance", "max_burst", "detect_late_harm", "min_days"}
+        newer = {"by", "error", "tolerance", "max_burst", "detect_late_harm", "min_days", "loss"}
         newer |= {"positive", "costs", "confirm_bursts", "hold_on_suspicion", "on_harm", "per_user"}
         return [(name, value) for name, value in given if name not in newer or value is not None]
 

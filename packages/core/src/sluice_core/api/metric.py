@@ -75,6 +75,8 @@ class Metric(StrEnum):
     """Mean pinball loss (quantile loss) at the `quantile` of the model's objective."""
     TOP_PRECISION = "TopPrecision"
     """Precision in each model's highest-scoring rows. Their share is the objective's `capacity`."""
+    CUSTOM_LOSS = "CustomLoss"
+    """The mean of your own `loss`, an expression of each row's label and prediction."""
     WEIGHTED_RECALL = "WeightedRecall"
     """The share of the positives' `weight` that a model finds."""
     WEIGHTED_ACCURACY = "WeightedAccuracy"
@@ -373,6 +375,12 @@ METRICS: Mapping[Metric, MetricDefinition] = MappingProxyType(
             is_higher_better=True,
             is_share=True,
             only_positives=True,
+        ),
+        Metric.CUSTOM_LOSS: MetricDefinition(
+            family=Family.QUALITY,
+            margins={_PAIRED: 0.05},
+            noun="custom loss",
+            harm="its custom loss was higher",
         ),
         Metric.WEIGHTED_RECALL: MetricDefinition(
             family=Family.ASPECT,

@@ -38,6 +38,7 @@ _FIXED_TEXTS = {
         "{baseline} is worse than chance on these labels, so their classes may be swapped; correct"
         " the labels, or promote the candidate manually if they are right"
     ),
+    LabelProblem.INVALID_LOSS: "the loss is invalid for these labels; correct one or the other",
     LabelProblem.NO_WEIGHTS: (
         "the candidate has recorded no valid weight for {lacking}; send the weight column with each"
         " request and retry the rollout, or run a backtest on a table that has the column"
@@ -128,9 +129,11 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
             | LabelProblem.SILENT_FEED
             | LabelProblem.INVERTED
             | LabelProblem.NO_WEIGHTS
+            | LabelProblem.INVALID_LOSS
         ):
             lacking = _describe_unweighted(usable)
             text = _FIXED_TEXTS[paired.problem].format(baseline=test.baseline, lacking=lacking)
+            text = usable.loss_problem or text
         case LabelProblem.SELECTIVE:
             text = _describe_selection(usable)
     return Message(paired.problem.value, text)

@@ -85,6 +85,12 @@ class Sample:
         rows = MIN_EFFECTIVE_SIZE * np.array((0.0, 0.0, large, 0.0, large**2, 0.0))
         return replace(self, cohorts=np.vstack((self.cohorts, rows)))
 
+    def allow_skew(self, gain: Gain, size: float) -> "Sample":
+        """Add the variance of missed rows, which rare large losses of the candidate suggest."""
+        room = max(float(gain.sums(self.losses)[0]), 0.0)
+        missed = np.array([[0, 0, 0, 0, size * self.skew * room, 0]])
+        return replace(self, cohorts=np.vstack((self.cohorts, missed))) if self.skew > 0 else self
+
     def _correct(self, by: FloatArray) -> "Sample":
         units = Units(looks_once=self.units.looks_once)
         return replace(self, cohorts=(self.losses + by)[None], units=units, corrections=None)

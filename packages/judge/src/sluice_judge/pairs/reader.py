@@ -132,7 +132,8 @@ def read_position(query: GateQuery, last: int) -> int:
 def _start_review(query: GateQuery, cursor: _Cursor) -> ReviewTally | None:
     """Return None unless the census can cover all pairs."""
     assert query.tally
-    if query.review is None or query.tally.weight or (cursor.pairs and cursor.reviews is None):
+    is_unsupported = query.tally.weight or query.tally.custom_loss
+    if query.review is None or is_unsupported or (cursor.pairs and cursor.reviews is None):
         return None
     return ReviewTally(only_class=query.tally.positive if query.tally.only_positive_class else None)
 
@@ -164,7 +165,7 @@ def _read_samples(
 def _parse_cursor(query: GateQuery, last: int) -> _Cursor:
     """Return where to continue, or the start of the attempt if the sums are no longer valid."""
     assert query.tally
-    fields = astuple(query.tally)
+    fields = astuple(query.tally)[: None if query.tally.custom_loss else -1]
     fields = fields if any(fields[_FIRST_FIELDS:]) else fields[:_FIRST_FIELDS]
     settings = zlib.crc32(repr((fields, query.by)).encode())
     try:

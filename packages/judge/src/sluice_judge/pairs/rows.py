@@ -55,6 +55,8 @@ class PairPage:
     weights, where NaN is missing."""
     ranks: FloatArray | None = None
     """For a table: the share of all rows that each score outranks, so that its AUC is exact."""
+    losses: FloatArray | None = None
+    """See `PairTable.losses`."""
 
     def select(self, rows: BoolArray) -> "PairPage":
         """Return the page with only these entries."""

@@ -18,6 +18,7 @@ from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.pair_evidence import PairEvidence
 from sluice_judge.pairs import table
 from sluice_judge.pairs.clusters import estimate_design_effect
+from sluice_judge.pairs.custom import find_loss_problem
 from sluice_judge.pairs.measure import Sample
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.plain import SUMS, WIDTH
@@ -121,6 +122,11 @@ class UsableTally:
         """Whether the candidate is worse on the pairs without a weight, which may be heavy."""
         total, squares = self.tally.unweighted
         return total > _UNWEIGHTED_SCORE * sqrt(max(squares, 0.0)) > 0
+
+    @property
+    def loss_problem(self) -> str:
+        """Why a custom loss supports no verdict, or ""."""
+        return find_loss_problem(self.tally.loss_checks, self.total[table.LOSSES])
 
     @cached_property
     def timeline(self) -> Timeline:

@@ -13,6 +13,7 @@ from sluice_core.tally import Cohorts, ReviewTally, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pair_evidence import MAX_GROUPS
+from sluice_judge.pairs.custom import sum_checks
 from sluice_judge.pairs.measure import Measure
 from sluice_judge.pairs.plain import SUMS, find_corrections
 from sluice_judge.pairs.rows import (
@@ -98,6 +99,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
         unweighted=tuple(map(add, before.unweighted, more.unweighted)),
         cubes=before.cubes + more.cubes,
+        loss_checks=tuple(map(add, before.loss_checks, more.loss_checks)),
         repeats=more.repeats or before.repeats,
         is_recount=before.is_recount,
         review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
@@ -198,6 +200,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
+    checks = np.zeros(5)
     excess, unweighted, cubes, plain = np.zeros(4), np.zeros(2), 0.0, Tally()
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled
@@ -209,6 +212,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         places, corrections = find_corrections(measure, rows, labels, limited, is_counted)
         plain = add_plain(sum_plain(places, sign * corrections, cohorts, page.segments), plain)
         sums[LOSSES] += losses
+        checks += sum_checks(rows, labels, is_counted, sign)
         cubes += sign * sum_cubes(rows.query, limited, is_counted)
         excess += sign * measure.sum_excess(rows, labels, is_counted)
         sums[LABELLED_STRATA] += sign * (strata & is_labelled)
@@ -236,6 +240,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
         outliers=rows.count_outliers(is_new),
         excess=tuple(excess.tolist()),
         cubes=cubes,
+        loss_checks=tuple(checks.tolist()),
         plain=plain.plain,
         plain_groups=plain.plain_groups,
         weighted=rows.count_weights(is_new),
@@ -257,7 +262,7 @@ def _sum_unweighted(
 
 def sum_cubes(query: TallyQuery, losses: FloatArray | BoolArray, is_counted: BoolArray) -> float:
     """Return `Tally.cubes`."""
-    if not (query.weight and query.is_numeric):
+    if not ((query.weight and query.is_numeric) or query.custom_loss):
         return 0.0
     return float(np.sum(np.diff(losses[:, is_counted], axis=0) ** 3))
 

@@ -14,6 +14,7 @@ from sluice_core.tally import Cohorts, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs import table
+from sluice_judge.pairs.custom import sum_checks
 from sluice_judge.pairs.measure import Measure
 from sluice_judge.pairs.plain import find_corrections
 from sluice_judge.pairs.rows import (
@@ -65,7 +66,8 @@ class SortedPage:
 
     def read(self, query: TallyQuery, reference: Reference) -> _Reading:
         """Return the labels, and the columns that depend on no measure."""
-        key = replace(query, costs=None, error_cap=None, only_positive_class=False), reference
+        shared = replace(query, costs=None, error_cap=None, custom_loss=None)
+        key = replace(shared, only_positive_class=False), reference
         if key not in self._readings:
             self._readings[key] = self._count(PairRows(self._page, query, reference))
         found = self._readings[key]
@@ -108,7 +110,7 @@ class TableSums:
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
         self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(4)
-        self._plain, self._cubes = Tally(), 0.0
+        self._plain, self._cubes, self._checks = Tally(), 0.0, np.zeros(5)
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""
@@ -129,6 +131,7 @@ class TableSums:
         self._sums[:, page.cells] += sums
         self._outliers += outliers
         self._cubes += table.sum_cubes(self.query, limited, is_counted)
+        self._checks += sum_checks(rows, labels, is_counted, 1.0)
         self._excess += measure.sum_excess(rows, labels, is_counted)
         cohort = int(self.cells.cohorts[page.cells[0]])
         span = cohort // table.GROUP_SPAN
@@ -178,6 +181,7 @@ class TableSums:
             users=table.sum_users(users, self._sums),
             days={} if days is None else table.sum_by(days, self._sums[table.DAY_COLUMNS]),
             cubes=self._cubes,
+            loss_checks=tuple(self._checks.tolist()),
             outliers=(stable, candidate),
             excess=tuple(self._excess.tolist()),
         )

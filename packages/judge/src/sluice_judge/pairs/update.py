@@ -112,7 +112,8 @@ def _judge_labels(
         overall_safe=False,
     )
     after = replace(after, verdict=_decide(overall, usable, before, after))
-    counts = tuple(map(usable.count_column, list_columns(before)))
+    columns = () if usable.loss_problem else list_columns(before)
+    counts = tuple(map(usable.count_column, columns))
     after = recount_segments(test, before, after, counts, is_corrected=_is_corrected(before, after))
     if find_suspected_segment(test, after):
         after = replace(after, verdict=Verdict.INCONCLUSIVE, overall_safe=False)
@@ -141,6 +142,8 @@ def _find_problem(
     test: GateHypotheses, paired: PairEvidence, usable: UsableTally
 ) -> LabelProblem | None:
     """A table has its own check, which also covers numbers and many classes."""
+    if usable.loss_problem:
+        return LabelProblem.INVALID_LOSS
     total = usable.sums[usable.selection.usable].sum(axis=0)
     is_checked = paired.rules >= SIXTH_RULES and not paired.tally.extent
     if is_checked and are_inverted(paired.tally, total, usable.effects[0]):
@@ -179,6 +182,8 @@ def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, 
     is_doubtful = usable.hides_loss(test) or usable.loses_unweighted
     if is_doubtful or usable.tally.ranking_loss > test.margin:
         proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
+    if usable.loss_problem:
+        proof = Proof(0.0, -log(2))
     if usable.find_limited_segment(test):
         proof = Proof(
             proof.log_harm, min(proof.log_safe, -log(2)), proof.concern or Concern.SUSPECTED

@@ -5,7 +5,6 @@ figures are relative to stable's.
 """
 
 from collections.abc import Mapping
-from dataclasses import replace
 from math import sqrt
 
 import numpy as np
@@ -120,10 +119,7 @@ class WeightedLoss(Measure):
     @override
     def log_within(self, test: GateHypotheses, sample: Sample, limit: float) -> float:
         is_spread = self._count_effective(sample.losses) >= MIN_EFFECTIVE_ROWS
-        if sample.skew > 0:  # rare large losses suggest that the sample has missed further ones
-            room = max(float(self.build_gain(test, sample, limit).sums(sample.losses)[0]), 0.0)
-            missed = np.array([[0, 0, 0, 0, _MISSED_SIZE * sample.skew * room, 0]])
-            sample = replace(sample, cohorts=np.vstack((sample.cohorts, missed)))
+        sample = sample.allow_skew(self.build_gain(test, sample, limit), _MISSED_SIZE)
         return super().log_within(test, sample, limit) if is_spread else 0.0
 
     @override

@@ -82,7 +82,8 @@ def check_labels(models: Sequence[LabelledRows], objective: ModelObjective) -> F
             f"the frequent label {value:.10g} is far from all other labels and predictions",
             "if it is a placeholder for unknown labels, leave these cells empty",
         )
-    misfits = (find_misfit(one, aims_at_mean=objective.loss == "squared") for one in models)
+    aims_at_mean = objective.loss == "squared" and not objective.custom_loss
+    misfits = (find_misfit(one, aims_at_mean=aims_at_mean) for one in models)
     if objective.quantile or not (stable := next(misfits)):
         return None
     candidate = next(misfits)
@@ -117,7 +118,7 @@ def check_gap_outputs(gaps: BoolArray | None, outputs: Iterable[Values]) -> Flaw
 def _check_positive(table: PairTable, objective: ModelObjective) -> Flaw | None:
     """Require Safe for the other class too, if the common one of two classes is to be detected."""
     positive = objective.positive
-    if objective.goal != DETECT or objective.capacity or positive is None:
+    if objective.goal != DETECT or objective.capacity or objective.custom_loss or positive is None:
         return None
     labels = table.labels[is_comparable(table.labels)]
     others = Counter(labels[labels != positive].tolist())

@@ -28,6 +28,9 @@ def compute_metrics(table: PairTable, objective: ModelObjective) -> dict[str, di
     is_labelled = is_present(table.labels)
     rows = slice(None) if is_labelled.all() else is_labelled
     metrics: dict[str, dict[str, float]] = {}
+    if table.losses is not None:
+        stable, candidate = table.losses[:2, rows].mean(axis=1).tolist()
+        metrics["custom_loss"] = {"stable": stable, "candidate": candidate}
     for model, predictions, confidences in zip(
         ("stable", "candidate"), table.predictions, table.confidences, strict=True
     ):
@@ -35,7 +38,7 @@ def compute_metrics(table: PairTable, objective: ModelObjective) -> dict[str, di
             objective, table.labels[rows], predictions[rows], confidences[rows]
         ):
             metrics.setdefault(name, {})[model] = float(value)
-        if table.weights is not None and table.labels.dtype.kind == "f":
+        if table.weights is not None and table.labels.dtype.kind == "f" and table.losses is None:
             losses = _compute_losses(objective, predictions[rows] - table.labels[rows])
             weights = table.weights[rows] / table.weights[rows].max()
             metrics.setdefault("weighted_loss", {})[model] = float(

@@ -1,6 +1,6 @@
 """The options of a comparison."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from math import isfinite
 from numbers import Real
@@ -16,7 +16,7 @@ REQUIRED: Final = ("label", "stable", "candidate")
 NUMERIC: Final = (*REQUIRED, "stable_proba", "candidate_proba")
 ROLES: Final = (*NUMERIC, "time", "group", "weight")
 """The options that are one column each: its name, or its values."""
-_CHOICES: Final = {"objective": (CLASSIFY, DETECT, SCORE, AMOUNT), "loss": ("squared", "absolute")}
+_OBJECTIVES, _ERRORS = (CLASSIFY, DETECT, SCORE, AMOUNT), ("squared", "absolute")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,23 +33,27 @@ class CompareOptions:
     weight: Any = None
     segments: Mapping[str, Any] = field(default_factory=dict)
     objective: str | None = None
-    loss: str | None = None
+    loss: str | Callable[[Any, Any], Any] | None = None
+    metric: Callable[[Any, Any], Any] | None = None
     quantile: float | None = None
     capacity: float | None = None
     positive: object = None
     threshold: float | None = None
     margin: float | None = None
     source: Mapping[str, Any] = field(default_factory=dict)
+    explain: bool = False
 
     def __post_init__(self) -> None:
         for name in REQUIRED:
             _require(getattr(self, name) is not None, name, "is required")
-        for name, choices in _CHOICES.items():
-            _require(
-                getattr(self, name) in (None, *choices),
-                name,
-                f"must be one of {', '.join(choices)}",
-            )
+        choices = ", ".join(_OBJECTIVES)
+        _require(self.objective in {None, *_OBJECTIVES}, "objective", f"must be one of {choices}")
+        _require(
+            self.loss is None or callable(self.loss) or isinstance(self.loss, str),
+            "loss",
+            "must be squared, absolute, an expression or a function",
+        )
+        _require(self.metric is None or callable(self.metric), "metric", "must be a function")
         for name in ("threshold", "margin", "quantile", "capacity"):
             value = getattr(self, name)
             _require(
@@ -80,6 +84,11 @@ class CompareOptions:
             Text("and both models must be three different columns"),
         )
 
+    @property
+    def error(self) -> str | None:
+        """The built-in error of an amount, if `loss` names one."""
+        return self.loss if isinstance(self.loss, str) and self.loss in _ERRORS else None
+
     def _check_goal(self) -> None:
         for name, example in (("quantile", "0.9"), ("capacity", "0.01 for the top 1%")):
             value = getattr(self, name)
@@ -88,6 +97,10 @@ class CompareOptions:
             )
         if self.quantile:
             self.reject("loss", reason="a quantile is judged by pinball loss")
+        if self.loss is not None and not self.error:
+            self.reject("capacity", reason="the loss is the main metric")
+        if self.metric:
+            self.reject("weight", reason="a metric function receives no weights")
         if self.objective == CLASSIFY:
             self.reject("capacity", reason="it needs the objective detect or score")
 

@@ -44,6 +44,8 @@ class Predictions(NamedTuple):
     confidences: FloatArray
     is_missing: BoolArray
     """Whether stable, and whether the candidate, has no prediction for each row."""
+    scored_class: str | None = None
+    """The class whose probabilities the columns hold, if they hold any."""
 
 
 def read_predictions(
@@ -57,7 +59,7 @@ def read_predictions(
             "positive", "threshold", "stable_proba", "capacity", reason="the labels are quantities"
         )
         return _read_amounts(label, models, options)
-    options.reject("loss", "quantile", reason="the labels are classes")
+    options.reject(*("loss",) * bool(options.error), "quantile", reason="the labels are classes")
     classes = Classes(label, models)
     if len(classes.rows) < BINARY:
         raise InvalidInputError(
@@ -80,7 +82,7 @@ def to_texts(names: Sequence[str]) -> Values:
 def _is_amount(
     label: Column, models: Sequence[Column], options: CompareOptions, notes: list[str]
 ) -> bool:
-    if options.objective or options.loss or options.quantile:
+    if options.objective or options.error or options.quantile:
         return options.objective in {AMOUNT, None}
     has_many = len(label.sample.unique()) > _MAX_NUMBERED_CLASSES
     is_numeric = label.is_numeric or (has_many and all(one.is_numeric for one in models))
@@ -186,7 +188,7 @@ def _read_amounts(label: Column, models: Sequence[Column], options: CompareOptio
     cap = float(np.quantile(errors, CAP_QUANTILE, overwrite_input=True)) if len(errors) else None
     objective = ModelObjective(
         goal=AMOUNT,
-        loss=options.loss or "squared",
+        loss=options.error or "squared",
         quantile=options.quantile and float(options.quantile),
         error_cap=cap or None,
         has_total=not (labels < 0).any(),
@@ -225,11 +227,8 @@ def _read_many_classes(
     predicted = {classes.find(text) for one in models for text in one.categories.texts} - {0}
     if not is_stated:
         _refuse_odd_labels(label, labels, predictions, predicted)
-    unknown = [name for name in classes.rows if classes.find(name) not in predicted]
-    if unknown:
-        if problem := describe_renamed(classes.count(predictions[0], labels), unknown):
-            hint = "use the same spellings in all columns"
-            raise InvalidInputError(problem, hint=hint, code="UnmatchedClass")
+    unknown = _list_unpredicted(classes, labels, predictions[0], predicted)
+    if unknown and options.loss is None:  # a custom loss is defined for every class
         labels[~np.isin(labels, [0, *predicted])] = _UNKNOWN_CODE
         rows = format_count(sum(map(classes.rows.__getitem__, unknown)), "row")
         notes.append(
@@ -243,6 +242,17 @@ def _read_many_classes(
         _build_unknown(predictions),
         predictions == 0,
     )
+
+
+def _list_unpredicted(
+    classes: Classes, labels: Codes, stable: Codes, predicted: Collection[int]
+) -> list[str]:
+    """Return the classes that neither model predicts, unless they rename another one."""
+    unknown = [name for name in classes.rows if classes.find(name) not in predicted]
+    if unknown and (problem := describe_renamed(classes.count(stable, labels), unknown)):
+        hint = "use the same spellings in all columns"
+        raise InvalidInputError(problem, hint=hint, code="UnmatchedClass")
+    return unknown
 
 
 def _refuse_odd_labels(
@@ -311,12 +321,16 @@ def _read_two_classes(
         options.reject("capacity", reason="the predictions are not probabilities")
     objective = ModelObjective(
         goal=goal,
-        positive=_choose_positive(classes, declared, goal, options, notes),
+        positive=classes.names[high]
+        if probable and options.loss is not None  # `probability` is the given one
+        else _choose_positive(classes, declared, goal, options, notes),
         has_probabilities=bool(probable),
         capacity=options.capacity and float(options.capacity),
         minority=min(classes.rows, key=classes.rows.__getitem__),
     )
-    return Predictions(objective, labels, predictions, confidences, is_missing)
+    is_passed = probable and scored and (options.threshold is None or goal == SCORE)
+    scored_class = classes.names[high] if is_passed else None
+    return Predictions(objective, labels, predictions, confidences, is_missing, scored_class)
 
 
 def _is_confidence(column: Column, predictions: Codes, high: int) -> bool:

@@ -12,15 +12,19 @@ from numpy.typing import NDArray
 from sluice_core.tally import ModelObjective
 from sluice_core.text import format_count
 from sluice_core.types import Verdict
+from sluice_judge.compare.result import Comparison
 from sluice_judge.e_values import BoolArray
 from sluice_judge.pairs.rows import Values, is_present
+from sluice_judge.policy import AMOUNT
 from sluice_judge.table_verdict import compare_table
 from sluice_judge.table_warnings import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.context import read_groups, read_segments, read_times
+from sluice.services.compare.custom import Inputs, add_losses, add_metric, find_label_type
 from sluice.services.compare.dates import compare_by_date
+from sluice.services.compare.explanation import explain_comparison
 from sluice.services.compare.metrics import compute_metrics, describe_clipping, list_goal_metrics
 from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.predictions import Predictions, read_predictions
@@ -42,7 +46,9 @@ def run_comparison(data: Any, options: CompareOptions) -> ComparisonResult:
 
 def _compare(data: Any, options: CompareOptions) -> ComparisonResult:
     notes: list[str] = []
-    table, objective, is_missing = _read_table(data, options, notes)
+    table, objective, is_missing, inputs = _read_table(data, options, notes)
+    table, objective = add_losses(table, objective, ~is_missing.any(axis=0), options, inputs)
+    read = table
     pa.default_memory_pool().release_unused()
     missing = list(_describe_missing(table.labels, is_missing, objective))
     table = dated = _leave_out(
@@ -61,6 +67,7 @@ def _compare(data: Any, options: CompareOptions) -> ComparisonResult:
                 "the candidate is Safe only if the rows without a time are left out",
                 "add the missing times",
             )
+    found = _check_unpredicted(found, dated, objective, options.margin)
     stable, candidate = dated.confidences
     if np.array_equal(*dated.predictions) and np.array_equal(stable, candidate, equal_nan=True):
         notes.append(
@@ -73,7 +80,25 @@ def _compare(data: Any, options: CompareOptions) -> ComparisonResult:
     notes += filter(None, (_note_gaps(dated), check_memorized(dated), check_approved_only(dated)))
     metrics = list_goal_metrics(found) | compute_metrics(dated, objective)
     notes += describe_clipping(found.gates[0], metrics)
-    return ComparisonResult(**vars(found), metrics=metrics, notes=tuple(notes))
+    why = explain_comparison(data, options, read, objective, found)
+    if options.metric:
+        found, metrics = add_metric(found, metrics, dated, options, inputs)
+    return ComparisonResult(**vars(found), metrics=metrics, notes=tuple(notes), why=why)
+
+
+def _check_unpredicted(
+    found: Comparison, table: PairTable, objective: ModelObjective, margin: float | None
+) -> Comparison:
+    """Keep the classes that neither model predicts from widening the margin of a custom loss."""
+    if table.losses is None or objective.goal == AMOUNT or objective.positive:
+        return found
+    is_known = pd.Series(table.labels).isin({"", *pd.unique(table.predictions.ravel())}).to_numpy()
+    if found.verdict != Verdict.SAFE or is_known.all():
+        return found
+    if compare_table(table.select(is_known), objective, margin).verdict == Verdict.SAFE:
+        return found
+    reason = "the candidate is Safe only with the labels of classes that neither model predicts"
+    return found.withhold_safety(reason, "check these labels")
 
 
 def _note_gaps(table: PairTable) -> str:
@@ -101,7 +126,7 @@ def _describe_missing(
 
 def _read_table(
     data: Any, options: CompareOptions, notes: list[str]
-) -> tuple[PairTable, ModelObjective, BoolArray]:
+) -> tuple[PairTable, ModelObjective, BoolArray, Inputs]:
     given = {role: (role, one) for role in ROLES if (one := getattr(options, role)) is not None}
     given |= {f"segment {name}": (name, one) for name, one in options.segments.items()}
     columns = read_columns(data, given, options.source)
@@ -112,6 +137,7 @@ def _read_table(
     pa.default_memory_pool().release_unused()
     found = read_predictions(columns, options, notes)
     weight = columns.get("weight")
+    inputs = Inputs(find_label_type(data, columns["label"]), found.scored_class)
     columns.clear()
     table = PairTable(
         labels=found.labels,
@@ -123,7 +149,8 @@ def _read_table(
         segments=segments,
         weights=weight.numbers if weight else None,
     )
-    return table, replace(found.objective, weight=weight.name if weight else None), found.is_missing
+    objective = replace(found.objective, weight=weight.name if weight else None)
+    return table, objective, found.is_missing, inputs
 
 
 def _hash_rows(found: Predictions) -> NDArray[np.uint64]:

@@ -19,6 +19,7 @@ _TITLES: Final = {
     "accuracy": "Accuracy",
     "mae": "Mean absolute error",
     "pinball": "Pinball loss",
+    "custom-loss": "Custom loss",
     "total-ratio": "Predicted / true total",
 }
 _CLASS_TITLES: Final = {

@@ -82,6 +82,8 @@ def build_quality_gate(package: ModelPackage) -> QualityGate:
         costs = gate.costs.model_dump(mode="json", by_alias=True)
         listed = ", ".join(f'{name}: "{cost}"' for name, cost in costs.items())
         fields += f", costs: {{{listed}}}"
+    if gate.loss:
+        fields += f", loss: {json.dumps(gate.loss)}"
     if gate.on_harm:
         fields += f", onHarm: {gate.on_harm}"
         origin += (

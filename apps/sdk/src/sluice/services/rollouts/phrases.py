@@ -76,6 +76,7 @@ CONCERNS: Final[dict[str, str]] = {
     Concern.COMMON_CLASS: "it is not proven safe for the rarer class",
     Concern.REPEATED_ROWS: "most labelled rows are copies",
     Concern.UNWEIGHTED: "the objective's weight was not judged",
+    Concern.LOSS_NOT_JUDGED: "the objective's custom loss was not judged",
     Concern.SHARED_FAILURES: "stable fails as often",
     Concern.WITHDRAWN: "later or corrected labels removed the proof",
     Concern.SUSPECTED: "harm or a trade-off is suspected",
@@ -120,6 +121,10 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
     LabelProblem.INVERTED: (
         "{baseline} is worse than chance on the labels",
         "check whether their classes are swapped, and submit corrections",
+    ),
+    LabelProblem.INVALID_LOSS: (
+        "the gate's loss is invalid for these labels",
+        "make it finite, at least 0 and lowest for correct predictions, or correct the labels",
     ),
     LabelProblem.NO_WEIGHTS: (
         "the candidate has recorded too few weights",

@@ -24,6 +24,7 @@ from sluice_core.api.metric import (
 from sluice_core.api.scalars import format_duration, parse_duration
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_core.api.validation.rule import WITH_GATES, Rule
+from sluice_core.errors import SpecError
 
 LATENCY_EDGES = (
     "5ms",
@@ -207,6 +208,18 @@ def _tolerance_is_within_the_margin(gate: Gate) -> str:
         f".tolerance: {gate.tolerance:g} is out of range; use a value from {least} to"
         f" {gate.margin:g}"
     )
+
+
+def _loss_is_valid(gate: Gate) -> str:
+    if gate.loss is None:
+        return ""
+    from sluice_core.loss import RowLoss  # noqa: PLC0415 - NumPy is slow to import
+
+    try:
+        RowLoss(gate.loss).check()
+    except SpecError as error:
+        return f".loss: {error.problem.removeprefix('the loss ')}; {error.hint}"
+    return ""
 
 
 def _build_rule(
@@ -418,6 +431,16 @@ FIELD = (
         "double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0",
         f"both costs must be greater than 0; use values such as {_COSTS}",
         at=f"{_GATE}.costs",
+    ),
+    _require_field("loss-is-needed", "loss", Metric.CUSTOM_LOSS, "'abs(prediction - label)'"),
+    _reserve_field("loss-is-not-needed", "loss", Metric.CUSTOM_LOSS),
+    _build_rule(
+        "loss-is-valid",
+        "!has(self.loss) || (self.loss.contains('label')"
+        " && (self.loss.contains('prediction') || self.loss.contains('probability')))",
+        "loss: must be an expression of label, and of prediction or probability; use one such as"
+        " 'abs(prediction - label)'",
+        check=_loss_is_valid,
     ),
     _require_field("kpi-is-needed", "kpi", Metric.BUSINESS_KPI, "{name: purchase, maturity: 24h}"),
     _reserve_field("kpi-is-not-needed", "kpi", Metric.BUSINESS_KPI),

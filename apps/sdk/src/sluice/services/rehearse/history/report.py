@@ -10,6 +10,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_core.api.scalars import format_with_days
+from sluice_core.loss import RowLoss
 from sluice_ledger.records import canonical_text
 from sluice_operator.notifications.events import EventType
 from sluice_package.atomic_write import write_text_atomically
@@ -68,23 +69,26 @@ def compute_loss(objective: Objective, rows: pd.DataFrame) -> tuple[str, float]:
     def average(values: "pd.Series[Any]") -> float:
         return float((values * rows["weight"]).sum() / rows["weight"].sum())
 
+    if objective.custom_loss:
+        columns = (rows[name].to_numpy() for name in ("label", "prediction", "confidence"))
+        own = RowLoss(objective.custom_loss, objective.positive).compute(*columns)
+        return "custom loss", average(pd.Series(own, rows.index))
     if objective.goal is Goal.AMOUNT:
         error = rows["label"] - rows["prediction"]
-        if level := objective.quantile:
-            return "pinball loss", average(error * (level - (error < 0)))
-        absolute = "mean absolute error", average(error.abs())
-        squared = "root mean squared error", average(error**2) ** 0.5
-        return absolute if objective.loss == "absolute" else squared
+        if objective.loss != "absolute" and not objective.quantile:
+            return "root mean squared error", average(error**2) ** 0.5
+        level = objective.quantile
+        losses = error * (level - (error < 0)) if level else error.abs()
+        return "pinball loss" if level else "mean absolute error", average(losses)
     is_wrong, is_positive = rows["label"] != rows["prediction"], rows["label"] == objective.positive
     if costs := objective.costs:
         price = np.where(is_positive, costs.false_negative, costs.false_positive)
         return "cost per row", average(is_wrong * price)
     if objective.needs_scores:
         return "Brier score", average((rows["confidence"] - ~is_wrong) ** 2)
-    if objective.goal is Goal.DETECT:
-        wrong, found = average(is_wrong), average(is_positive & ~is_wrong)
-        return "1 - F1", wrong / (wrong + 2 * found) if wrong else 0.0
-    return "error rate", average(is_wrong)
+    wrong, found = average(is_wrong), average(is_positive & ~is_wrong)
+    missed = "1 - F1", wrong / (wrong + 2 * found) if wrong else 0.0
+    return missed if objective.goal is Goal.DETECT else ("error rate", wrong)
 
 
 def build_report(

@@ -1,0 +1,64 @@
+"""A custom loss, from its declaration to tuning, the champion and the drafted policy."""
+
+import numpy as np
+import pandas as pd
+import pytest
+import sluice
+import yaml
+from sluice._helper import SHARED
+from sluice.services.installation.model_registry import open_workspace
+from sluice.services.policy.default_policy import build_quality_gate
+from support.matrix import tasks
+
+LOSS = "max(9 * (label - prediction), prediction - label)"
+SIZE, NOISE = np.random.default_rng(0).normal(size=(2, 3000)).round(4)
+SALES = pd.DataFrame({"size": SIZE, "y": 20 + 3 * SIZE + NOISE})
+
+
+@pytest.fixture
+def client(tmp_path):
+    yield sluice.Client(workspace=tmp_path / "workspace")
+    SHARED.stop()
+
+
+@pytest.mark.slow
+def test_loss_decides_tuning_and_the_champion_comparison(client):
+    name = "sklearn.linear_model.QuantileRegressor"
+    estimator = {"class": "sklearn.linear_model.Ridge"}
+    space = {"class": name, "parameters": {"alpha": [0.0], "quantile": [0.3, 0.9]}}
+    tune = {"trials": 3, "folds": 2, "method": "grid", "estimators": [space]}
+    given = {"target": "y", "name": "sales", "loss": LOSS}
+
+    run = client.train(SALES, config={"estimator": estimator, "tune": tune}, **given)
+    open_workspace(run.model.workspace).set_registered_model_alias("sales", "champion", "1")
+
+    assert run.metrics["custom_loss"] == pytest.approx(1.75, rel=0.15)
+    with pytest.raises(sluice.TrainingError, match=r"loses at least .* in custom loss"):
+        client.train(SALES, config={"estimator": estimator}, **given)
+
+
+def test_drafted_gate_has_the_loss(tmp_path):
+    package, _ = tasks.build_packages(tasks.ALERTS, tmp_path)
+
+    gate = yaml.safe_load(f"{{{build_quality_gate(package).fields}}}")
+
+    assert (gate["metric"], gate["loss"]) == ("CustomLoss", tasks.ALERTS.loss)
+
+
+def test_acceptance_and_the_constant_use_the_loss(tmp_path):
+    task, rule = tasks.ALERTS, {"metric": "custom_loss", "maximum": 0.5}
+    project = task.build_project(acceptance=[rule])
+
+    found = tasks.evaluate_model(project, task.build_model("old"), task.draw(1), tmp_path)
+
+    assert not found.acceptance[0].passed
+    assert found.baseline.answer == "always 'yes'"
+    assert found.baseline.metrics["custom_loss"] == pytest.approx(0.5, abs=0.03)
+
+
+@pytest.mark.parametrize(
+    ("loss", "problem"), [(abs, "must be text"), ("prediction == label", "highest for perfect")]
+)
+def test_project_refuses_an_unusable_loss(loss, problem):
+    with pytest.raises(ValueError, match=problem):
+        tasks.STOCK.build_project(objective={"goal": "amount", "loss": loss})
