@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from sluice_core.api.server import Server
-from sluice_kube.resources import INCIDENT
+from sluice_kube.resources import INCIDENT, MODEL_MONITOR
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.terms import choose_terms
 from support.log_only import open_site
@@ -42,6 +42,12 @@ def test_lower_accuracy_and_silence_open_incidents(site):
     terms = choose_terms(Server(version="1"))
     assert terms.on_holdout in incidents
     assert terms.cannot_reach in incidents
+    assert "cannot be separated because no input is checked" in incidents
+    (status,) = (one["status"] for one in site.home.objects.list(MODEL_MONITOR, "default"))
+    (drift,) = (one for one in status["conditions"] if one["type"] == "InputDrift")
+    assert (drift["status"], drift["reason"]) == ("Unknown", "LogOnly")
+    assert not (status.get("inputs"))
+    assert not (status.get("inputCount"))
 
 
 def test_shifted_predictions_of_a_regression_open_an_incident(site):

@@ -75,6 +75,7 @@ def _render_incident(incident: Incident) -> RenderableType:
         f"{incident.metadata.name} · {incident.spec.revision}",
         Text.assemble(render_state(status.state), "  ", status.summary),
         Text(format_facts(incident), "dim"),
+        *(("", Text("\n".join(status.diagnosis))) if status.diagnosis else ()),
         *(evidence if status.evidence else ()),
         "",
         render_table(TIMELINE_HEAD, format_timeline(incident)),

@@ -49,6 +49,8 @@ class Assessment:
     kpis: tuple[FigureStatus, ...] = ()
     skew: tuple[SkewStatus, ...] = ()
     earlier: tuple[EarlierRevisionStatus, ...] = ()
+    diagnosis: tuple[str, ...] = ()
+    """See `IncidentStatus.diagnosis`."""
     has_labels: bool = False
     """Whether any prediction of the revision has a label, even one that cannot be evaluated."""
 

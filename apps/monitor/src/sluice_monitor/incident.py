@@ -181,10 +181,14 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
         or one.signal not in status.signals
         or any(column.name in one.causes for column in columns)
     ]
+    shares = {one.name: one.error_share for one in found.inputs}
     changes: dict[str, object] = {
         "signals": tuple(dict.fromkeys([*status.signals, *(one.signal.value for one in news)])),
-        "evidence": (*status.evidence, *columns),
+        "evidence": sorted((*status.evidence, *columns), key=lambda one: -shares.get(one.name, 0)),
     }
+    has_decayed = Signal.DECAY in status.signals
+    if found.diagnosis and (not has_decayed or found.verdicts[Signal.DECAY][0]):
+        changes["diagnosis"] = tuple(map(format_message, found.diagnosis))
     unsettled = list_unsettled(status, found, seen.now)
     causes = (c for c in unsettled if _is_at_onset(status, seen) or c.signal in _CONSEQUENCES)
     changes["causes"] = merge_causes(*status.causes, *causes)

@@ -18,6 +18,8 @@ from sluice_monitor.retraining.timeline import Failure
 
 MAX_AGE: Final = timedelta(days=1)
 """Older events are not added, so that an upgrade or a restore does not report the past."""
+MAX_FINDING: Final = 2800
+"""Characters of an incident's description. Slack rejects a text of more than 3,000."""
 
 
 def update_events(
@@ -53,11 +55,12 @@ def _describe_incident(deployment: Deployment, incident: Incident) -> Iterator[M
             revision=incident.spec.revision,
             model=status.model,
             reason=reason,
-            message=format_message(message),
+            message=message,
         )
 
     opened = MonitorEventType.INCIDENT_OPENED
-    message = f"{status.summary.rstrip('.')}. See `sluice incidents get {name}`"
+    finding = " ".join((f"{status.summary.rstrip('.')}.", *status.diagnosis))
+    message = f"{finding[:MAX_FINDING]} See `sluice incidents get {name}`"
     signals = (one.reason for one in status.timeline if one.at == status.warned_at)
     signal = next((one for one in signals if one in status.signals), "")
     yield build(opened, status.warned_at, signal, message)

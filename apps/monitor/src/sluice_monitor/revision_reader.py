@@ -26,13 +26,14 @@ from sluice_package.variation import HOUR
 
 from sluice_monitor.assessment import Assessment, assess_data, assess_unknown
 from sluice_monitor.deployment import Deployment, list_ledger_revisions
+from sluice_monitor.diagnosis_reader import DiagnosisReader
 from sluice_monitor.drift import DriftChecker, DriftReport
 from sluice_monitor.event_clock import is_later_period
 from sluice_monitor.performance.check import evaluate_labels, recount_labels, update_performance
 from sluice_monitor.performance.copies import RECOUNT_SHARE, count_repeats
 from sluice_monitor.performance.segments import key_by_column
 from sluice_monitor.proven_traffic import ProvenTraffic
-from sluice_monitor.state import MonitorState, extend_history
+from sluice_monitor.state import MonitorState, RecentLabels, extend_history
 from sluice_monitor.terms import choose_terms
 
 MAX_PAGES: Final = 20
@@ -55,6 +56,7 @@ class RevisionReader:
         self._name, self._revisions = deployment.name, list_ledger_revisions(state.revision)
         self._model: tuple[Reference, DriftChecker] | None = None
         self.terms = choose_terms(state.server)
+        self._diagnosis = DiagnosisReader(ledger, deployment.name, state)
         self._compared_at = 0.0
         self._uncounted, self._counted_until = 0, dict[str, int]()
         self.is_behind = False
@@ -94,7 +96,7 @@ class RevisionReader:
             found = assess_data(state, reference, report, self._spec, self.terms)
         major = (one.signal for one in found.alarms if not one.is_minor)
         state.has_major_decay = Signal.DECAY in major
-        return found
+        return found if is_replaced else self._diagnosis.add_to(found, reference)
 
     def _load_reference(self) -> tuple[Reference, DriftChecker] | None:
         if self.state.logs and (server := self.state.server):
@@ -222,15 +224,16 @@ class RevisionReader:
         """Read new labels, and return whether more remain."""
         state, spec = self.state, self._spec
         for _ in range(MAX_PAGES):
-            page = self._ledger.read_labelled(
-                self._name, revision, state.label_cursors.get(revision, 0)
-            )
+            cursor = state.label_cursors.get(revision, 0)
+            page = self._ledger.read_labelled(self._name, revision, cursor)
+            first = RecentLabels(start=cursor, next_start=cursor)
+            recent = state.recent_labels.get(revision, first).add(len(page.answers), page.cursor)
             if answers := key_by_column(page.answers, reference, state.revision):
                 self._count_copies(revision, len(answers))
                 state.performance = update_performance(
                     state.performance, reference, spec, Summary(), answers
                 )
-            state.label_cursors[revision] = page.cursor
+            state.label_cursors[revision], state.recent_labels[revision] = page.cursor, recent
             if state.logs:
                 state.logs.add_labels(page.answers, is_classifier=bool(reference.contract.classes))
             if self._has_new_baseline(reference):

@@ -10,7 +10,7 @@ from datetime import datetime
 from pydantic import BaseModel, Field, ValidationError
 from sluice_core.api.modelmonitor import MAX_POINTS, DriftPoint, Signal
 from sluice_core.api.server import Server
-from sluice_ledger.monitoring import Document
+from sluice_ledger.monitoring import PAGE_ROWS, Document
 
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.drift import DriftState
@@ -51,6 +51,21 @@ class EarlierRevision(BaseModel):
     """The measures that are in alarm."""
 
 
+class RecentLabels(BaseModel, frozen=True):
+    """A cursor that trails the monitor's by one to four pages of labels."""
+
+    start: int
+    next_start: int
+    rows: int = 0
+    """The labels after `next_start`."""
+
+    def add(self, rows: int, cursor: int) -> "RecentLabels":
+        """Return the position after more labels, which end at `cursor`."""
+        if self.rows + rows < PAGE_ROWS:
+            return self.model_copy(update={"rows": self.rows + rows})
+        return RecentLabels(start=self.next_start, next_start=cursor)
+
+
 class MonitorState(BaseModel):
     """The content of the ledger's `state` document."""
 
@@ -71,6 +86,7 @@ class MonitorState(BaseModel):
     """The digest of the bins that `drift` uses. Empty while `drift` is of the previous revision."""
     summary_cursor: int = 0
     label_cursors: dict[str, int] = Field(default_factory=dict)
+    recent_labels: dict[str, RecentLabels] = Field(default_factory=dict)
     corrected_up_to: int = 0
     """The ledger's activity of corrections when the labels were last counted."""
     kpi_cursors: dict[str, tuple[int, ...]] = Field(default_factory=dict)

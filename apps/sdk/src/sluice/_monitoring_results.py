@@ -198,6 +198,11 @@ class Incident:
     _incident: "incident.Incident" = field(repr=False)
 
     @property
+    def diagnosis(self) -> tuple[str, ...]:
+        """Sentences on why the model got worse, and whether retraining is likely to help."""
+        return self._incident.status.diagnosis
+
+    @property
     def evidence(self) -> "pd.DataFrame":
         """The drifted columns, each as of its alarm."""
         return build_drift_frame(self._incident.status.evidence)
@@ -223,9 +228,10 @@ class Incident:
 
         details = wording.format_facts(self._incident)
         evidence = wording.format_inputs(self._incident.status.evidence)
+        summary = " ".join((self.summary, *self.diagnosis))
         return format_card(
             f"Incident {self.name}",
-            {"state": self.state, "summary": self.summary, "details": details},
+            {"state": self.state, "summary": summary, "details": details},
             format_table(wording.COLUMN_HEAD, evidence) if evidence else "",
             format_table(wording.TIMELINE_HEAD, wording.format_timeline(self._incident)),
         )

@@ -97,6 +97,8 @@ class IncidentStatus(StatusModel):
     """Link to the instructions for the first signal."""
     summary: Line = ""
     """The change and its impact, as of the last escalation or partial recovery."""
+    diagnosis: tuple[Line, ...] = Field(default=(), max_length=16)
+    """Why the model got worse and whether retraining is likely to help, as of the last alarm."""
     signals: tuple[Word, ...] = Field(default=(), max_length=16)
     """All signals that raised an alarm in this incident."""
     signal_names: Line = ""
@@ -116,7 +118,7 @@ class IncidentStatus(StatusModel):
     resolution: Word = ""
     """Recovered, Replaced (by a revision), Superseded (by an incident), Dismissed, Unwatched."""
     evidence: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_EVIDENCE)
-    """The drifted columns, each as of its alarm."""
+    """The drifted columns, each as of its alarm. Those that explain the most error are first."""
     timeline: tuple[TimelineEntry, ...] = Field(default=(), max_length=MAX_ENTRIES)
     """Alarms, actions, training runs and verdicts, oldest first."""
     causes: tuple[Cause, ...] = Field(default=(), max_length=MAX_CAUSES)

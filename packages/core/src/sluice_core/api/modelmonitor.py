@@ -81,6 +81,8 @@ class ColumnStatus(StatusModel):
     """
     importance: float = 0
     """The column's share of the total permutation importance."""
+    error_share: float = Field(default=0, exclude_if=operator.not_)
+    """The share of the added error that its drift explains, measured on recorded inputs."""
     message: Line = ""
     """Description of the clearest difference."""
     bins: tuple[Word, ...] = Field(default=(), max_length=64)
@@ -91,12 +93,13 @@ class ColumnStatus(StatusModel):
     """Share of each bin in the latest rows."""
 
 
-def rank_column(column: ColumnStatus) -> tuple[bool, bool, float, float]:
-    """Return a sort key: alarms, then informational drift, each by change times importance."""
+def rank_column(column: ColumnStatus) -> tuple[bool, bool, float, float, float]:
+    """Return a sort key: alarms, then informational drift, each by its effect on the model."""
     is_alarm = column.alarm and not column.ignored
     return (
         not is_alarm,
         not column.informational,
+        -column.error_share,
         -column.change * column.importance,
         -column.change,
     )

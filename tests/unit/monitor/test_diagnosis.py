@@ -1,0 +1,235 @@
+"""Why an incident reports that the model got worse, with faults planted in its traffic."""
+
+from functools import cache
+
+import numpy as np
+import pytest
+from scipy.special import expit
+from sluice_components.evaluate.performance import measure_performance
+from sluice_ledger.batch import digest_user
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.input_table import InputTable, list_subjects
+from sluice_ledger.monitoring import DocumentKind
+from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
+from sluice_ledger.records import Label, Prediction
+from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.diagnosis_reader import NOT_ALLOWED, NOT_RECORDED
+from sluice_package.contract import Contract
+from sluice_package.profile import profile_frame
+from sluice_package.reference import Reference
+from sluice_package.schema import Column, Schema
+from sluice_package.summary import summarize
+from support.kube.memory_api_server import MemoryApiServer
+from support.monitor.labelled_traffic import classify
+from support.monitor.monitored_model import NAME, MonitoredModel, draw_customers
+
+TYPES = {"age": "float", "spend": "float", "city": "string"}
+TYPES |= {"year": "integer", "ticket": "string", "plan": "string"}
+COLUMNS = [Column(name=name, type=kind, nullable=True) for name, kind in TYPES.items()]
+CONTRACT = Contract(
+    input=Schema(columns=[*COLUMNS, Column(name="income", type="float", personal=True)]),
+    target="churn",
+    classes=("0", "1"),
+)
+POLICY = RecordingPolicy(sample_rate=1, max_bytes=1 << 28, retention_seconds=86_400)
+MARKUP = "<b>[red]Rio"
+
+
+def draw(rng, rows, fault):
+    """Return rows, predictions and labels. The model is calibrated, and unsure in Pune."""
+    frame = draw_customers(rng, rows).assign(
+        year=rng.integers(1997, 2006, rows),
+        ticket=[f"t{one}" for one in rng.integers(10**9, size=rows)],
+        plan="basic",
+        income=rng.normal(size=rows),
+        user=[f"u{one}" for one in rng.integers(10**6, size=rows)],
+        flipped=False,
+        label="",
+    )
+    fault(frame, rng.random(rows))
+    stated = expit(np.where(frame.city == "Pune", 0.05, 1) * (frame.age - 40))
+    truth = (rng.random(rows) < stated) ^ frame.flipped
+    frame["label"] = frame.label.where(frame.label != "", truth.astype(int).astype(str))
+    return frame, classify(stated.to_numpy(), truth.to_numpy())
+
+
+def healthy(_frame, _draws):
+    pass
+
+
+@cache
+def build_reference():
+    frame, said = draw(np.random.default_rng(0), 10_000, healthy)
+    profile = profile_frame(frame, CONTRACT.input).model_copy(update={"answers": said.answers})
+    importances = dict.fromkeys(TYPES, 0.02) | {"year": 0.5, "age": 0.3, "city": 0.1}
+    known = {"importances": importances, "performance": measure_performance(said, None)}
+    return Reference.from_profile(CONTRACT, profile).model_copy(update=known)
+
+
+class Traffic(MonitoredModel):
+    def run(self, fault, *, rows=1000, minutes=4, recorded=True):
+        """Serve and label rows, and return the diagnosis of the incident."""
+        self.put_reference(build_reference())
+        self.ledger.set_recording(NAME, POLICY if recorded else None)
+        for _ in range(minutes):
+            self.submit(*draw(self.rng, rows, fault))
+            self.wait(1)
+        return self.incidents[-1].status.diagnosis if self.incidents else ()
+
+    def submit(self, frame, said):
+        now, about = self.now.timestamp(), {"deployment": NAME, "revision": self.revision}
+        ids, sure = [f"{now}-{row}" for row in frame.index], said.probability.max(axis=1)
+        users = frame.user.map(digest_user).tolist()
+        period = (now - 60, now)
+        summary = summarize(self.reference, frame, said.predicted, sure, period, [users])
+        self.report(summary.model_dump_json())
+        common = {"row": 0, "at": now, "mirrored": False, **about}
+        self.ledger.append_predictions(
+            Prediction(request_id=name, prediction=str(one), confidence=p, subject=user, **common)
+            for name, one, p, user in zip(ids, said.predicted, sure.tolist(), users, strict=True)
+        )
+        header = InputBlock(
+            requests=[(name, now, [0]) for name in ids],
+            types=TYPES,
+            withheld=["income"],
+            body="",
+            subjects=list_subjects(users, [None] * len(ids), []),
+            **about,
+        )
+        for block in InputTable(header, frame[[*TYPES]].to_dict("list")).split(POLICY):
+            self.ledger.append_inputs(block)
+        self.ledger.append_labels(
+            Label(request_id=name, row=0, label=label, at=now)
+            for name, label in zip(ids, frame.label, strict=True)
+        )
+
+
+@pytest.fixture
+def model(tmp_path):
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        yield Traffic(MemoryApiServer(), ledger)
+
+
+def new_city(frame, draws):
+    frame["year"] += 15
+    frame.loc[draws < 0.3, ["city", "flipped"]] = MARKUP, True
+
+
+def harder_mix(frame, draws):
+    frame.loc[draws < 0.9, "city"] = "Pune"
+
+
+def other_outcomes(frame, _draws):
+    frame["flipped"] = frame.city == "Lima"
+
+
+def test_the_input_with_the_greatest_effect_is_first_and_not_the_one_that_moved_most(model):
+    first, *_, advice = model.run(new_city)
+
+    assert "of the added error comes from a changed mix of city" in first
+    assert MARKUP in first
+    assert advice.startswith("Retraining on recent rows is likely to help")
+    assert model.status.inputs[0].name == model.incidents[-1].status.evidence[0].name == "city"
+    assert model.condition("InputDrift").message.startswith("city has drifted")
+    assert any(advice in one.message for one in model.status.events)
+
+
+def test_retraining_does_not_help_with_more_of_the_rows_that_were_always_difficult(model):
+    cause, advice = model.run(harder_mix)
+
+    assert "changed mix of city" in cause
+    assert advice.startswith("Retraining is unlikely to help")
+
+
+def test_changed_outcomes_are_located_in_a_segment(model):
+    cause, segment, _ = model.run(other_outcomes)
+
+    assert cause.startswith("About 100% of the added error comes from changed outcomes: for")
+    assert 'where city = "Lima":' in segment
+
+
+def test_missing_values_are_to_be_fixed_at_their_source(model):
+    def lose_spend(frame, draws):
+        frame.loc[draws < 0.3, ["spend", "flipped"]] = np.nan, True
+
+    assert model.run(lose_spend)[-1].endswith("Find out why spend is missing more often.")
+
+
+def test_new_classes_are_named_without_recorded_inputs(model):
+    def split_class(frame, draws):
+        frame.loc[draws < 0.25, "label"] = "paused"
+
+    cause, _, note = model.run(split_class, recorded=False)
+
+    assert "comes from new classes" in cause
+    assert ("'paused'" in cause, note) == (True, NOT_RECORDED)
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        (new_city, "changed outcomes or from the drift of year, city"),
+        (harder_mix, "comes from a changed mix of inputs"),
+        (other_outcomes, "changed outcomes: no checked input has drifted"),
+    ],
+)
+def test_without_recording_the_predictions_separate_what_they_can(model, fault, expected):
+    diagnosis = model.run(fault, recorded=False)
+
+    assert [expected in one for one in diagnosis if one.startswith("About")] == [True]
+    assert diagnosis[-1] == NOT_RECORDED
+
+
+def test_a_token_that_may_not_read_inputs_still_gets_a_diagnosis(tmp_path):
+    class Restricted(SqliteLedger):
+        def find_inputs(self, _deployment, _keys):
+            raise LedgerError("403", code="Forbidden")
+
+    with Restricted(tmp_path / "ledger.db") as ledger:
+        assert Traffic(MemoryApiServer(), ledger).run(other_outcomes)[-1] == NOT_ALLOWED
+
+
+def test_drift_without_decay_has_no_cause(model):
+    def later(frame, _draws):
+        frame["year"] += 15
+
+    assert model.run(healthy) == ()
+    assert model.run(later) == (
+        "The labels so far prove no decay, so they give no reason to retrain.",
+    )
+
+
+@pytest.mark.parametrize("rows", [50, 1000])
+def test_errors_that_are_spread_evenly_blame_no_input(model, rows):
+    def flip(frame, draws):
+        frame["flipped"] = draws < 0.6
+        frame["spend"] *= 1.5
+
+    text = " ".join(model.run(flip, rows=rows))
+
+    assert ("comes from changed outcomes" in text) == (rows > 50)
+    assert not any(word in text for word in ("changed mix", "concentrated", "ticket", "plan"))
+
+
+def test_nothing_stored_names_a_personal_input_or_a_value_of_one_person(model):
+    def plant(frame, draws):
+        frame["income"] += 3 * (draws < 0.4)
+        frame["flipped"] = draws < 0.4
+        frame.loc[draws < 0.02, ["user", "city", "spend"]] = "ann", "Planted", 7.654321
+        frame.loc[draws < 0.01, "label"] = "planted-label"
+
+    diagnosis = model.run(plant)
+    state = model.ledger.get_document(model.key(DocumentKind.STATE))
+    stored = f"{model.incidents} {model.status} {state}"
+
+    assert "new classes" in " ".join(diagnosis)
+    assert "income" not in " ".join(diagnosis)
+    assert not any(value in stored for value in ("Planted", "planted-label", "7.6543"))
+
+
+def test_a_restarted_monitor_gives_the_same_diagnosis(model):
+    before = model.run(other_outcomes, minutes=1)
+    model.monitors = [model.start_monitor()]
+    model.wait(2)
+
+    assert model.incidents[-1].status.diagnosis == before != ()
