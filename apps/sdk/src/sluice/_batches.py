@@ -50,6 +50,7 @@ class Batches(Models):
         keep: Sequence[str] | None = None,
         prefix: str = "",
         probabilities: bool = False,
+        reasons: bool = False,
         subject_column: str = "",
         record: bool = True,
         base: PathLike = "",
@@ -74,6 +75,7 @@ class Batches(Models):
             keep: The columns to copy to the output. Defaults to all.
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
+            reasons: Whether to add a column with the contribution of each input.
             subject_column: The column with the person that each row is about, for `Client.erase`.
                 Defaults to the `subject` of the model's project.
             record: Whether to record a deployment's batch for its monitor. The output then has the
@@ -115,6 +117,7 @@ class Batches(Models):
                 keep=None if keep is None else to_names(keep),
                 prefix=prefix,
                 probabilities=probabilities,
+                reasons=reasons,
                 subject_column=subject_column,
                 record=record,
                 base=to_location(base, "base") if base else "",
@@ -226,6 +229,7 @@ class Batches(Models):
         keep: Sequence[str] | None = None,
         prefix: str = "",
         probabilities: bool = False,
+        reasons: bool = False,
         subject_column: str = "",
         record: bool = True,
         engine: str = "",
@@ -245,6 +249,7 @@ class Batches(Models):
             keep: The columns to copy to the output. Defaults to all.
             prefix: A prefix for the names of the added columns.
             probabilities: Whether to add a column with the probability of each class.
+            reasons: Whether to add a column with the contribution of each input.
             subject_column: The column with the person that each row is about, for `Client.erase`.
                 Defaults to the `subject` of the model's project.
             record: Whether to record a deployment's batch for its monitor.
@@ -273,6 +278,7 @@ class Batches(Models):
             keep=None if keep is None else to_names(keep),
             prefix=prefix,
             probabilities=probabilities,
+            reasons=reasons,
             subject_column=subject_column,
             record=record,
             engine=engine,

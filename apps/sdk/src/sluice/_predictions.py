@@ -30,6 +30,7 @@ class Predictions(Outcomes):
         table: Any,
         *,
         probabilities: bool = False,
+        reasons: bool = False,
         id_column: str | None = None,
         user_column: str | None = None,
         subject_column: str | None = None,
@@ -47,6 +48,8 @@ class Predictions(Outcomes):
             table: A pandas or Polars DataFrame, or an Arrow table. It may have columns that the
                 model does not use, such as the target.
             probabilities: Whether to add a column with the probability of each class.
+            reasons: Whether to add a column with the contribution of each input. They are
+                computed in this process, which needs access to the model's package.
             id_column: A column with a unique request ID for each row. Defaults to random IDs.
             user_column: A column with the end user, who stays on one revision during a rollout.
             subject_column: A column with the person that each row is about, for `Client.erase`.
@@ -75,6 +78,7 @@ class Predictions(Outcomes):
             user_column=user_column,
             subject_column=subject_column,
             probabilities=probabilities,
+            reasons=reasons,
             missing=[missing] if isinstance(missing, str) else missing,
             token=token,
             timeout=to_seconds(timeout, "timeout")

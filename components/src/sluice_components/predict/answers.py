@@ -24,7 +24,8 @@ from sluice_package.summary import Summary, summarize
 
 from sluice_components.predict.contract_check import Refusals, check_rows
 from sluice_components.predict.errors import OutputError
-from sluice_components.table.convert import Converted, SettledFormat, convert_column
+from sluice_components.predict.reasons import Explainer, parse_values
+from sluice_components.table.convert import Converted
 
 _THREAD_ROWS: Final = 8192
 _TYPES: Final = {
@@ -50,7 +51,9 @@ class Answers:
 class BatchModel:
     """A loaded model with its package."""
 
-    def __init__(self, package: ModelPackage, *, probabilities: bool = False) -> None:
+    def __init__(
+        self, package: ModelPackage, *, probabilities: bool = False, reasons: bool = False
+    ) -> None:
         """Load the model, and test it on the package's examples.
 
         Raises:
@@ -79,6 +82,8 @@ class BatchModel:
         self._adds_probabilities = probabilities
         if probabilities:
             numbers += [PROBABILITY_PREFIX + name for name in package.contract.classes]
+        self._explainer = Explainer(package, self.predictor) if reasons else None
+        numbers += self._explainer.names if self._explainer else []
         self.outputs = pa.schema(
             {PREDICTION: _TYPES[self.predictor.datatype]} | dict.fromkeys(numbers, pa.float64())
         )
@@ -145,7 +150,9 @@ class BatchModel:
         numbers = filter(None, (said.confidences, said.lower, said.upper))
         shares = said.probabilities if self._adds_probabilities else None
         by_class = () if shares is None else shares.T
-        return pa.table([predictions, *numbers, *by_class], schema=self.outputs)
+        found = self._explainer.explain(rows).T if self._explainer else ()
+        reasons = (pa.array(one, from_pandas=True) for one in found)
+        return pa.table([predictions, *numbers, *by_class, *reasons], schema=self.outputs)
 
     def _require_working(self) -> None:
         package = self.package
@@ -153,11 +160,9 @@ class BatchModel:
             build_example_inputs(package.contract, package.profile, turn)
             for turn in range(MAX_EXAMPLES)
         ]
-        cells = {}
-        for column, *tensors in zip(self.columns, *examples, strict=True):
-            texts = pa.chunked_array([[str(tensor["data"][0]) for tensor in tensors]])
-            cells[column.name] = convert_column(texts, column.type, column.name, SettledFormat())
-        sound, failures = check_rows(cells, self.columns)[0], Refusals()
+        by_column = zip(*examples, strict=True)
+        values = {some[0]["name"]: [one["data"][0] for one in some] for some in by_column}
+        sound, failures = parse_values(self.columns, values), Refusals()
         if len(sound) and not list(self._predict(sound, failures)):
             raise UnusableModelError(
                 f"{package.folder}: the model loads, but fails on every example row: "

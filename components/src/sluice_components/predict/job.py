@@ -63,6 +63,8 @@ class BatchJob(_Value):
     """A prefix for the names of the added columns."""
     probabilities: bool = Field(default=False, exclude_if=not_)
     """Whether to add a column with the probability of each class."""
+    reasons: bool = Field(default=False, exclude_if=not_)
+    """Whether to add a column with the contribution of each input."""
     subject: str = Field(default="", exclude_if=not_)
     """The source column with the person that each row is about, for erasure."""
     record: bool = True

@@ -54,19 +54,17 @@ class PiecePredictor:
         )
 
 
-def stage_model(
-    package: ModelPackage, folder: Path, *, probabilities: bool
-) -> Callable[[Cells], Answers]:
+def stage_model(package: ModelPackage, folder: Path, **outputs: bool) -> Callable[[Cells], Answers]:
     """Copy a package to a folder, and return a picklable function that predicts with the copy."""
     shutil.copytree(package.folder, folder, dirs_exist_ok=True)
-    return partial(_answer, folder, package.digest, probabilities)
+    return partial(_answer, folder, package.digest, **outputs)
 
 
-def _answer(folder: Path, digest: str, probabilities: bool, cells: Cells) -> Answers:
-    return _load_model(folder, digest, probabilities).answer(cells)
+def _answer(folder: Path, digest: str, cells: Cells, **outputs: bool) -> Answers:
+    return _load_model(folder, digest, **outputs).answer(cells)
 
 
 @lru_cache(maxsize=1)
-def _load_model(folder: Path, digest: str, probabilities: bool) -> BatchModel:
+def _load_model(folder: Path, digest: str, **outputs: bool) -> BatchModel:
     """Verify and load a package once per worker process."""
-    return BatchModel(ModelPackage.open(folder, digest), probabilities=probabilities)
+    return BatchModel(ModelPackage.open(folder, digest), **outputs)

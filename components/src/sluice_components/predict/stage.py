@@ -66,7 +66,7 @@ def predict(
         choice, package = stack.enter_context(open_model(job.model, locations.tracking_uri))
         require_apart(job, str(package.folder))
         training = TrainingSource.from_package(package)
-        model = BatchModel(package, probabilities=job.probabilities)
+        model = BatchModel(package, probabilities=job.probabilities, reasons=job.reasons)
         batch = _Batch(job.model_copy(update={"model": choice}), locations, model, on_rows)
         try:
             batch.write(training, stack)
@@ -163,8 +163,8 @@ class _Batch:
         from sluice_components.spark.session import SparkSession  # noqa: PLC0415 - slow to import
 
         session = stack.enter_context(SparkSession(self.job.spark))
-        package, probabilities = self.model.package, self.job.probabilities
-        answer = stage_model(package, session.scratch(), probabilities=probabilities)
+        outputs = self.job.model_dump(include={"probabilities", "reasons"})
+        answer = stage_model(self.model.package, session.scratch(), **outputs)
         return StagedPieces(session), answer
 
     def _start_recorder(self, digests: list[str], stack: ExitStack) -> None:

@@ -52,6 +52,9 @@ def ask(  # noqa: PLR0913 - each is an option of the command
     probabilities: Annotated[
         bool, typer.Option("--probabilities", help="show the probability of each class")
     ] = False,
+    reasons: Annotated[
+        bool, typer.Option("--reasons", help="show how much each input contributed")
+    ] = False,
     user: Annotated[
         str,
         typer.Option(
@@ -111,6 +114,7 @@ def ask(  # noqa: PLR0913 - each is an option of the command
         rows=rows,
         token_file=token_file,
         probabilities=probabilities,
+        reasons=reasons,
         user=user,
         subject=subject,
         inputs=dict(parse_pairs(inputs, "--input", "FIELD")),
@@ -121,6 +125,9 @@ def ask(  # noqa: PLR0913 - each is an option of the command
         print_json([to_dict(result) for result in results])
     elif cells := format_cells(results):
         print_text(_align(cells))
+        for one in results:
+            if one.reasons:
+                print_text(f"{one.row.line}: {one.reasons.describe()}")
     require_answers(results)
 
 

@@ -66,6 +66,9 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     probabilities: Annotated[
         bool, typer.Option("--probabilities", help="add a probability_CLASS column per class")
     ] = False,
+    reasons: Annotated[
+        bool, typer.Option("--reasons", help="add a reason_INPUT column with each contribution")
+    ] = False,
     subject_column: Annotated[
         str,
         typer.Option(

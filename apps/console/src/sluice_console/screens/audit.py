@@ -17,9 +17,12 @@ from sluice.services.audit_trail.browsing import (
     confine,
     read_entry_page,
 )
+from sluice.services.audit_trail.results import RequestTrace
 from sluice.services.audit_trail.times import parse_period, parse_range
 from sluice.services.audit_trail.trail import AuditSource
+from sluice.services.installation.target import Target
 from sluice.services.messages.notices import Listener, listen
+from sluice.services.review.labelling import READ_REVIEWS
 
 from sluice_console.problems import Problem, RefusalError
 from sluice_console.visit import CurrentVisit, Visit
@@ -151,12 +154,17 @@ def show_audit(
             answer = visit.reads.read(
                 "ledger", partial(asked.answer, confine(target), given, start)
             )
+    reasons = None
+    if isinstance(answer, RequestTrace) and typed.get("reasons"):
+        visit.require(READ_REVIEWS, namespace, answer.predictions[0].deployment.name)
+        reasons = visit.reads.read("model registry", partial(_explain, target, answer))
     words = [] if question == "verify" else [*asked.list_words(given), "--timezone=UTC"]
     return render(
         status=answer.status if isinstance(answer, Problem) else HTTPStatus.OK,
         denial="",
         can_answer=can_answer,
         answer=answer,
+        reasons=reasons,
         warnings=warnings,
         command=target.format_command("audit", question, *words),
         words=wording.Wording(UTC),
@@ -165,6 +173,12 @@ def show_audit(
         start=start,
         page_rows=PAGE_ROWS,
     )
+
+
+def _explain(target: Target, trace: RequestTrace) -> object:
+    from sluice.services.serving.reasons import explain_request  # noqa: PLC0415 - slow to import
+
+    return explain_request(target, trace)
 
 
 def _choose_namespace(visit: Visit) -> str:

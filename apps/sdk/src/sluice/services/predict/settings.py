@@ -45,6 +45,7 @@ class BatchSettings:
     prefix: str
     probabilities: bool
     record: bool
+    reasons: bool = False
     subject_column: str = ""
     base: str = ""
     ledger: str = ""
@@ -65,6 +66,7 @@ class BatchSettings:
             keep=self.keep,
             prefix=self.prefix,
             probabilities=self.probabilities,
+            reasons=self.reasons,
             subject=self.subject_column,
             record=self.record,
         )

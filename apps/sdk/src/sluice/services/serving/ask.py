@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import pandas as pd
 from sluice_base.network import find_proxy, format_proxy
@@ -47,6 +47,9 @@ from sluice.services.serving.served_model import (
     read_token,
 )
 
+if TYPE_CHECKING:
+    from sluice.services.serving.reasons import Reasons
+
 _MAX_SHOWN: Final = 10
 """The number of problems that are listed individually. The rest are counted."""
 _TYPES: Final = {
@@ -80,6 +83,7 @@ class Question:
     token_file: Path | None = None
     probabilities: bool = False
     """Whether to request the probability of each class."""
+    reasons: bool = False
     user: str = ""
     """The user ID to send with the requests, or empty for none."""
     subject: str = ""
@@ -98,6 +102,11 @@ class Row:
     """The location of the row, such as `customers.csv:57`."""
     inputs: list[dict[str, Any]]
 
+    @property
+    def record(self) -> dict[str, Any]:
+        """The values by input."""
+        return {one["name"]: one["data"][0] for one in self.inputs}
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
@@ -106,6 +115,7 @@ class Result:
     row: Row
     answer: Prediction | None = None
     error: str = ""
+    reasons: "Reasons | None" = None
 
 
 def ask_model(question: Question, show_curl: Callable[[str], None] | None = None) -> list[Result]:
@@ -141,8 +151,15 @@ def ask_model(question: Question, show_curl: Callable[[str], None] | None = None
     for answer in (one.answer for one in results if one.answer):
         for problem in find_problems(name, answer, probabilities=question.probabilities):
             warn_once(problem)
+    return _add_reasons(question, results) if question.reasons else results
 
-    return results
+
+def _add_reasons(question: Question, results: Sequence[Result]) -> list[Result]:
+    from sluice.services.serving.reasons import explain_responses  # noqa: PLC0415 - slow to import
+
+    records, responses = [one.row.record for one in results], [one.answer for one in results]
+    found = explain_responses(question.target, question.name, records, responses)
+    return [replace(one, reasons=own) for one, own in zip(results, found, strict=True)]
 
 
 def require_answers(results: Sequence[Result]) -> None:
@@ -330,11 +347,10 @@ def _find_unreadable(
 
 
 def _ask(model: Predictor, url: str, row: Row, question: Question) -> Result:
-    record = {one["name"]: one["data"][0] for one in row.inputs}
     try:
         with _use_command_errors(url):
             answer = model.predict(
-                record,
+                row.record,
                 user=question.user,
                 subject=question.subject,
                 probabilities=question.probabilities,
@@ -377,6 +393,7 @@ def to_dict(result: Result) -> dict[str, Any]:
         "revision": answer.revision,
         **marked,
         **answer.outputs,
+        **(result.reasons.to_dict() if result.reasons else {}),
     }
 
 

@@ -58,6 +58,7 @@ class RequestOptions:
     user_column: str | None
     subject_column: str | None = None
     probabilities: bool
+    reasons: bool = False
     missing: Sequence[str] | None
     token: str | None
     timeout: float
@@ -129,6 +130,12 @@ def predict_rows(
             pool.shutdown(wait=False, cancel_futures=True)  # Ctrl-C must not wait for the server
     _warn(name, predictions, probabilities=options.probabilities)
     result = pd.DataFrame(map(_flatten, predictions), index=frame.index)
+    if options.reasons:
+        from sluice.services.serving.reasons import explain_responses  # noqa: PLC0415 - slow to import
+
+        found = explain_responses(target, name, records, predictions)
+        added = pd.DataFrame([one.to_dict() if one else {} for one in found]).sort_index(axis=1)
+        result[added.columns] = added.to_numpy()
     last = [one for one in ("fallback", "revision", "request_id") if one in result]
     return result[[*(one for one in result if one not in last), *last]]
 
