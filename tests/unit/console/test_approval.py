@@ -128,7 +128,7 @@ def test_invalid_and_handmade_requests_record_nothing(waiting, console):
     typed = {"reason": "Outage <b>7</b>", "by": OWNER, "expires": "4h"}
     for wrong, cause in (
         ({"expires": "48h"}, "at most 24 hours"),
-        ({"expires": ""}, "“Valid for”"),
+        ({"expires": ""}, "an override needs “Valid for”"),
         ({"by": " "}, "“Your name” is empty"),
     ):
         response = console.submit(form, "decide", **typed | wrong)

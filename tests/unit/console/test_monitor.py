@@ -13,6 +13,7 @@ from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.target import Target
 from sluice_components.project.load import load_project
 from sluice_console.screens import incidents as incident_screens
+from sluice_core.api.status import ModelDeploymentStatus
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
@@ -324,6 +325,33 @@ def test_a_view_without_a_maximum_age_is_not_called_fresh(shop, monkeypatch):
     monkeypatch.setattr(overview, "list_view_rows", lambda *found: list(without_limits(*found)))
     with open_console(Target(home=shop.root)) as client:
         assert "may be outdated" in client.read("/features")["conclusion"]
+
+
+@pytest.mark.slow
+def test_the_features_page_shows_an_incident_about_served_features(shop):
+    entry = {"at": hours_ago(1), "reason": "FeatureSkew", "message": "<b>spending</b> lags"}
+    write_incident(shop.objects, signals=["FeatureSkew"], timeline=[entry])
+    with open_console(Target(home=shop.root)) as client:
+        assert "<b>spending</b> lags" in client.read("/features")["skew-churn-1"]
+
+
+@pytest.mark.slow
+def test_a_deployment_that_fails_all_requests_names_its_stale_view(shop):
+    body = shop.objects.get(MODEL_DEPLOYMENT, "default", "fraud")
+    ready = {"type": "Ready", "status": "False", "reason": "RequestsFailing", "message": "503"}
+    status = body["status"] | {"conditions": [ready], "phase": "Degraded", "message": "503"}
+    status = ModelDeploymentStatus.model_validate(status).model_dump(mode="json", by_alias=True)
+    shop.objects.replace_status(MODEL_DEPLOYMENT, body | {"status": status})
+    with hold_lock(shop), open_console(Target(home=shop.root)) as client:
+        alert = client.read("/deployments/default/fraud")["alert-view-spending"]
+    assert ("spending is stale" in alert, "sluice features fill spending" in alert) == (True, True)
+
+
+def test_an_incident_shows_its_diagnosis_as_text(home, client):
+    write_incident(home.objects, diagnosis=["In plan, rows are '<b>[red]gold'."])
+    shown = client.read(INCIDENT_PAGE)["diagnosis"]
+    printed = sluice(home.root.parent, "incidents", "get", "churn-1").stdout
+    assert all("'<b>[red]gold'" in one for one in (shown, printed))
 
 
 def test_an_incident_links_to_its_runbook_and_names_an_ended_alarm(home, client):

@@ -5,6 +5,7 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
 from sluice.services.installation.access import LIST_DEPLOYMENTS
+from sluice.services.monitor.incidents import LIST_INCIDENTS, search_incidents
 
 from sluice_console.paging import select_page
 from sluice_console.problems import Problem
@@ -29,6 +30,9 @@ def show_features(
     copies = visit.reads.read("online store", lambda: overview.read_copies(target, used))
     views = overview.list_view_rows(used, None if isinstance(copies, Problem) else copies)
     streams = overview.list_streams(visit.access, namespace)
+    incidents = []
+    if not visit.access.find_denial(LIST_INCIDENTS, namespace):
+        incidents = [one for _, one in search_incidents(visit.access, namespace, "", "open").rows]
     shown = select_page(range(max(len(views), len(streams))), page, PAGE_SIZE)
     return visit.render(
         "console/features.html",
@@ -38,6 +42,7 @@ def show_features(
         gaps=used.gaps,
         copies=copies,
         views=views,
+        incidents=incidents,
         streams=streams,
         first=(shown.number - 1) * PAGE_SIZE,
         last=shown.number * PAGE_SIZE,

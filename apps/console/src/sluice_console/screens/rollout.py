@@ -1,13 +1,15 @@
 """The rollout screen, the explanation of a decision, and the confirmation of an action."""
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from datetime import MAXYEAR, MINYEAR, datetime
 from functools import partial
 from http import HTTPStatus
 from typing import Annotated
 
 from fastapi import APIRouter, Depends, Response
-from sluice.services.installation.access import VIEW_DEPLOYMENTS
+from sluice.services.installation.access import LIST_DEPLOYMENTS, VIEW_DEPLOYMENTS
+from sluice.services.installation.target import Target
+from sluice.services.overview.attention import Finding, Topic
 from sluice.services.rollout_page.offers import (
     COMMANDS,
     MAX_REASON,
@@ -21,6 +23,7 @@ from sluice.services.rollout_page.offers import (
 from sluice.services.rollout_page.page import read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import explain_moment
 from sluice.services.rollouts.actions import ActionResult
+from sluice.services.rollouts.next_action import trace_failures
 from sluice_ui.formats import to_datetime
 
 from sluice_console.problems import RefusalError
@@ -36,6 +39,11 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
     """Show the current attempt, or an earlier one."""
     target = visit.require(VIEW_DEPLOYMENTS, namespace, name)
     page = read_rollout_page(target, name, attempt)
+    is_failing = page.is_current and trace_failures(page.view)
+    if is_failing and not visit.access.find_denial(LIST_DEPLOYMENTS, namespace):
+        found = visit.reads.read("online store", partial(_check_views, target, namespace, name))
+        if isinstance(found, list):
+            page = replace(page, alerts=[*found, *page.alerts])
     return visit.render(
         "console/rollout.html",
         namespace=namespace,
@@ -49,6 +57,27 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
         denials={one.key: _find_denial(visit, namespace, name, one.key) for one in page.offers},
         link_action=partial(_link_action, namespace, name),
     )
+
+
+def _check_views(target: Target, namespace: str, name: str) -> list[Finding]:
+    """Return the feature views that make a deployment's model server reject requests."""
+    from sluice.services.features import overview  # noqa: PLC0415 - slow to import
+
+    used = overview.find_used_views(target)
+    rows = overview.list_view_rows(used, overview.read_copies(target, used)) if used.views else ()
+    return [
+        Finding(
+            topic=Topic.DEGRADED,
+            namespace=namespace,
+            deployment=name,
+            sentence=f"The feature view {view.name} is {view.state}, which makes requests fail.",
+            detail=f"Run `{target.format_command('features', 'fill', view.name)}`.",
+            since=None,
+            key=f"view-{view.name}",
+        )
+        for row in rows
+        if (view := row.view).state in {"stale", "missing"} and name in dict(row.users).values()
+    ]
 
 
 @router.get("/decision")

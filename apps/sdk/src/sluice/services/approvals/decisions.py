@@ -102,6 +102,12 @@ def _identify(target: Target, by: str | None) -> str:
 def _parse_lifetime(expires: str | timedelta | None, *, is_override: bool) -> timedelta | None:
     if expires is None and not is_override:
         return None
+    if expires is None:
+        raise SpecError(
+            Text("an override needs {--expires}"),
+            hint="use a value such as 4h",
+            code="InvalidValue",
+        )
     try:
         lifetime = parse_option(expires)
     except InvalidValueError as error:
