@@ -13,7 +13,7 @@ from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
 from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_monitor.diagnosis_reader import NOT_ALLOWED, NOT_RECORDED
+from sluice_monitor.diagnosis_reader import FAILED, NOT_ALLOWED, NOT_RECORDED
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
@@ -180,13 +180,16 @@ def test_without_recording_the_predictions_separate_what_they_can(model, fault, 
     assert diagnosis[-1] == NOT_RECORDED
 
 
-def test_a_token_that_may_not_read_inputs_still_gets_a_diagnosis(tmp_path):
+@pytest.mark.parametrize(
+    ("code", "note"), [("Forbidden", NOT_ALLOWED), ("RejectedRequest", FAILED)]
+)
+def test_inputs_that_cannot_be_read_do_not_hide_the_alarm(tmp_path, code, note):
     class Restricted(SqliteLedger):
         def find_inputs(self, _deployment, _keys):
-            raise LedgerError("403", code="Forbidden")
+            raise LedgerError("refused", code=code)
 
     with Restricted(tmp_path / "ledger.db") as ledger:
-        assert Traffic(MemoryApiServer(), ledger).run(other_outcomes)[-1] == NOT_ALLOWED
+        assert Traffic(MemoryApiServer(), ledger).run(other_outcomes, minutes=1)[-1] == note
 
 
 def test_drift_without_decay_has_no_cause(model):

@@ -280,6 +280,8 @@ class Diagnosis:
         """Return an input in which rare numbers are rounded, and rare categories have no name."""
         values, bins = self.recorded[name], self.reference.inputs[name]
         shared = {None, *self._list_shared(values)}
+        if not (isinstance(bins, NumberBins) or bins.categories):
+            shared = set()  # IDs and timestamps
         if isinstance(bins, NumberBins):
             return np.array([v if v in shared else float(f"{v:.3g}") for v in values], dtype=float)
         texts = (format_category(one) if one in shared else "(rare)" for one in values)

@@ -1,11 +1,12 @@
 """Reads the rows that explain an alarm. They are read again each time, and never stored."""
 
+import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
 from sluice_core.api.modelmonitor import Signal
-from sluice_ledger.errors import LedgerError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import LabelledAnswer, LabelledPage
 from sluice_package.reference import Reference
@@ -21,10 +22,14 @@ _GAIN: Final = "to measure the effect of each input, and to find the affected ro
 NOT_RECORDED: Final = f"Set spec.recording {_GAIN}"
 NOT_ALLOWED: Final = f"Give the monitor's ledger token the scope `review` {_GAIN}"
 TOO_FEW: Final = f"At least {MIN_ROWS} of these labelled rows need recorded inputs {_GAIN}"
+NO_CAUSE: Final = "The overall error of the latest labels shows no cause, or whether to retrain."
+FAILED: Final = "The search for the cause failed. See the monitor's log."
+
+_log = logging.getLogger(__name__)
 
 
 class DiagnosisReader:
-    """Explains the alarms of one revision. `add_to` may raise a `LedgerError`."""
+    """Explains the alarms of one revision. `add_to` may raise a `StoreError`."""
 
     def __init__(self, ledger: Ledger, name: str, state: MonitorState) -> None:
         self._ledger, self._name, self._state = ledger, name, state
@@ -37,7 +42,13 @@ class DiagnosisReader:
         signals = {one.signal: one.alarm for one in found.findings}
         columns = list_public(reference, found.inputs)
         if signals.get(Signal.DECAY):
-            texts, shares = self._explain(found, reference)
+            try:
+                texts, shares = self._explain(found, reference)
+            except StoreError:
+                raise
+            except Exception:  # an alarm must not depend on its explanation
+                _log.exception("%s: cannot explain the decay", self._name)
+                texts, shares = (FAILED,), {}
         elif signals.get(Signal.INPUT_DRIFT):
             shares, texts = {}, ("Only labels can show whether retraining would help.",)
             if signals.get(Signal.DECAY) is False:
@@ -45,7 +56,7 @@ class DiagnosisReader:
         else:
             return found
         new = describe_new_categories([one for one in columns if one.name not in shares])
-        return replace(rank_by_effect(found, shares), diagnosis=(*new, *texts))
+        return replace(rank_by_effect(found, shares), diagnosis=(*new, *(texts or [NO_CAUSE])))
 
     def _explain(
         self, found: Assessment, reference: Reference

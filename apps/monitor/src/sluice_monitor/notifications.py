@@ -59,7 +59,7 @@ def _describe_incident(deployment: Deployment, incident: Incident) -> Iterator[M
         )
 
     opened = MonitorEventType.INCIDENT_OPENED
-    finding = " ".join((f"{status.summary.rstrip('.')}.", *status.diagnosis))
+    finding = " ".join(map(format_message, (f"{status.summary.rstrip('.')}.", *status.diagnosis)))
     message = f"{finding[:MAX_FINDING]} See `sluice incidents get {name}`"
     signals = (one.reason for one in status.timeline if one.at == status.warned_at)
     signal = next((one for one in signals if one in status.signals), "")
@@ -69,7 +69,7 @@ def _describe_incident(deployment: Deployment, incident: Incident) -> Iterator[M
     if status.closed_at:
         ends = (one.message for one in reversed(status.timeline) if one.reason == status.resolution)
         closed = MonitorEventType.INCIDENT_CLOSED
-        yield build(closed, status.closed_at, status.resolution, next(ends, ""))
+        yield build(closed, status.closed_at, status.resolution, format_message(next(ends, "")))
 
 
 def _describe_failure(deployment: Deployment, failure: Failure) -> MonitorEvent:

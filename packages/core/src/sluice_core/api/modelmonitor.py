@@ -321,7 +321,7 @@ class MonitorStatus(StatusModel):
     )
     """The latest events for notifications, newest first."""
     inputs: tuple[ColumnStatus, ...] = Field(default=(), max_length=MAX_COLUMNS)
-    """Input columns. Those in alarm are first, then by change times importance."""
+    """Input columns. Those in alarm are first, then by `errorShare` and change times importance."""
     input_count: Count = 0
     """Number of monitored inputs, including unlisted ones."""
     answers: tuple[ColumnStatus, ...] = Field(default=(), max_length=2)
