@@ -221,7 +221,7 @@ def test_shadow_also_waits_for_the_objectives_loss():
     pairs, squared = build_pairs([OLD, BETTER], PRICE), {"metric": "MeanSquaredError"}
 
     assert Rollout(pairs, squared, AMOUNT).outcome == "Healthy"
-    assert Rollout(pairs, squared, replace(AMOUNT, custom_loss=rarely)).outcome == "Progressing"
+    assert Rollout(pairs, squared, replace(AMOUNT, custom_loss=rarely)).outcome == "Shadowing"
 
 
 def test_objectives_loss_guards_a_rollout_that_has_another_gate():

@@ -32,7 +32,9 @@ def find_objective_changes(stable: ModelInterface, candidate: ModelInterface) ->
 
 
 def _find_changed_settings(old: ObjectiveInterface, new: ObjectiveInterface) -> Iterator[Change]:
-    for name in ("quantile", "capacity", "weight", "custom_loss"):
+    # Under a custom loss, the quantile only describes the estimator.
+    usual = () if old.custom_loss and new.custom_loss else ("quantile", "capacity")
+    for name in (*usual, "weight", "custom_loss"):
         before, after = (
             repr(one) if one else "none" for one in (getattr(old, name), getattr(new, name))
         )
