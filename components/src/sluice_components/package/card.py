@@ -200,14 +200,17 @@ def _data_rules(project: Project) -> Iterator[str]:
 
 
 def _source_rows(project: Project, data: Mapping[str, Any]) -> Iterator[str]:
+    for step in project.steps:
+        yield f"Step after `{step.after}`: {format_code(step.function)}, `{step.digest}`"
     if "source_rows" not in data:
         return
     lost, reasons = data["quarantined_rows"], format_reasons(data["quarantined"], {})
-    kept = f"{data['source_rows'] - lost:,} of {data['source_rows']:,} rows of the source kept"
+    valid = data["source_rows"] - data.get("filtered_rows", 0) - lost
+    kept = f"{valid:,} of {data['source_rows']:,} rows of the source kept"
     yield kept + (f"; {lost:,} quarantined: {escape_markdown(reasons)}" if lost else "")
     reviewed = ReviewReport.model_validate(data.get(REPORT_KEY, {}))
     sides = {"train": count_training_rows(data), "holdout": data["holdout_rows"]}
-    yield escape_markdown(describe_row_use(project, kept=data["source_rows"] - lost, **sides))
+    yield escape_markdown(describe_row_use(project, kept=valid, **sides))
     if REPORT_KEY in data:
         yield escape_markdown(reviewed.describe())
 
