@@ -224,8 +224,8 @@ def test_an_interrupted_import_resumes_with_its_last_batch_and_any_newer_rows(si
     site.add(*((f"r{n}", 1, n) for n in range(35)))
     take = SqliteLedger.take_labels
 
-    def lose_response(ledger, labels):
-        result = take(ledger, labels)
+    def lose_response(ledger, labels, **flags):
+        result = take(ledger, labels, **flags)
         if len(site.labels) == 20:
             raise StoreError("the connection was lost", code="DatabaseFailed")
         return result
@@ -242,8 +242,8 @@ import os, sys, sluice
 from sluice.services.labels.incremental import sender
 from sluice_ledger.sqlite.store import SqliteLedger
 sender.BATCH, take, batches = 10, SqliteLedger.take_labels, [0, 1]
-def take_or_die(ledger, labels):
-    return take(ledger, labels) if batches.pop() else os.kill(os.getpid(), 9)
+def take_or_die(ledger, labels, **flags):
+    return take(ledger, labels, **flags) if batches.pop() else os.kill(os.getpid(), 9)
 SqliteLedger.take_labels = take_or_die
 sluice.Client(home=sys.argv[1]).import_labels(sys.argv[2], query="outcome", watermark="changed_at")
 """
@@ -355,7 +355,7 @@ def test_a_resumed_import_does_not_hide_the_rejections_before_its_interruption(s
     site.add(*((f"r{n}", 1, n) for n in range(30)))
     take, calls = SqliteLedger.take_labels, iter(range(3))
 
-    def reject_then_fail(ledger, labels):
+    def reject_then_fail(ledger, labels, **_flags):
         if (call := next(calls)) == 2:
             raise StoreError("the connection was lost", code="DatabaseFailed")
         return take(ledger, labels if call else [replace(one, label="x") for one in labels])
@@ -917,7 +917,7 @@ def test_a_tie_before_an_interruption_is_not_remembered(any_site, monkeypatch):
 
 @pytest.mark.parametrize("listed", [0, 100])
 def test_a_label_that_the_ledger_refused_is_submitted_again(site, monkeypatch, listed):
-    def refuse(ledger, labels):
+    def refuse(ledger, labels, **_flags):
         result = take(ledger, [replace(one, label="x") for one in labels])
         return replace(result, refused=result.refused[:listed])
 
@@ -938,6 +938,44 @@ def test_a_label_that_changes_back_after_a_failed_run_is_corrected(any_site, mon
     load_interrupted(any_site, monkeypatch, is_stored=True, **options)
     rewrite(any_site, ("r0", 0, 1), ("r1", 0, 1))
     assert (any_site.load(**options), any_site.labels) == (Submission(corrected=1), {0: 0, 1: 0})
+
+
+@pytest.mark.parametrize("is_stored", [False, True])
+@pytest.mark.parametrize("interruptions", [1, 2])
+def test_the_batch_in_flight_is_applied_exactly_once(
+    any_site, monkeypatch, is_stored, interruptions
+):
+    rewrite(any_site, ("r0", 0, 1), ("r1", 0, 1))
+    any_site.load()
+    rewrite(any_site, ("r0", 1, 2), ("r1", 1, 2))
+    load_interrupted(any_site, monkeypatch, is_stored=is_stored)
+    any_site.ledger.take_labels([truth("r0", "0", correction=True)])
+    if interruptions == 2:
+        load_interrupted(any_site, monkeypatch, is_stored=False)
+    any_site.load()
+    assert (any_site.labels, any_site.problems) == ({0: int(not is_stored), 1: 1}, [])
+
+
+@pytest.mark.parametrize(("end", "reports"), [(SystemExit, 1), (KeyboardInterrupt, 0)])
+def test_a_killed_import_is_reported_after_an_hour_or_its_next_start(
+    site, monkeypatch, end, reports
+):
+    def count(hours):
+        return len(list_failed_imports(site.ledger, time.time() + hours * 3600))
+
+    def die(*_args, **_flags):
+        raise end
+
+    site.add(("r0", 1, 1))
+    site.load()
+    site.add(("r1", 1, 2))
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteLedger, "take_labels", die)
+        for expected in ((0, reports), (reports, reports)):
+            with pytest.raises(end):
+                site.load()
+            assert (count(0), count(2)) == expected
+    assert (site.load().new, count(0), count(2)) == (1, 0, 0)
 
 
 def test_reloading_the_newest_rows_does_not_undo_a_manual_correction(any_site):

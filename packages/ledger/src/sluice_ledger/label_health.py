@@ -17,6 +17,8 @@ from sluice_ledger.sampling import MIN_PROBES, PROBE_RATE, select_probes
 from sluice_ledger.snapshot import Execute
 
 _DAY: Final = 86_400
+_LONGEST_RUN: Final = 3600
+"""Seconds after which an import without a result is reported."""
 _REPORTED_DAYS: Final = 3
 """How long a problem is reported after it last occurred."""
 _ARRIVALS, _FAILURES = (
@@ -51,6 +53,8 @@ class _Failures(BaseModel):
     imports: dict[str, tuple[float, str]] = {}
     deployments: dict[str, str] = {}
     """The deployment of each import that concerns only one."""
+    started: dict[str, tuple[float, str]] = {}
+    """The unfinished runs, each with the time from which it is a problem."""
 
 
 def count_arrivals(
@@ -109,10 +113,15 @@ def read_arrivals(ledger: Ledger, now: float) -> LabelCounts:
     return total
 
 
-def report_import(ledger: Ledger, name: str, problem: str, now: float, only: str = "") -> None:
+def report_import(
+    ledger: Ledger, name: str, problem: str, now: float, only: str = "", *, is_start: bool = False
+) -> None:
     """Record why an import has failed. An empty `problem` clears all names with this prefix.
 
     `only` is the affected deployment. By default, all deployments of the namespace report it.
+
+    A killed run cannot report anything. With `is_start`, a problem is therefore reported only if no
+    result follows within an hour or before the next start, and an empty one withdraws only that.
     """
     while True:
         stored = ledger.get_document(_FAILURES)
@@ -120,12 +129,17 @@ def report_import(ledger: Ledger, name: str, problem: str, now: float, only: str
         after = {
             key: one
             for key, one in before.imports.items()
-            if not key.startswith(name) and _is_recent(one[0], now)
+            if (is_start or not key.startswith(name)) and _is_recent(one[0], now)
         }
-        if problem:
+        started = {key: one for key, one in before.started.items() if _is_recent(one[0], now)}
+        was_killed = started.pop(name, None)
+        if problem and is_start:
+            started[name] = now + _LONGEST_RUN, problem
+        if problem and (was_killed or not is_start):
             after[name] = now, problem
         owners = before.deployments | {name: only}
-        new = _Failures(imports=after, deployments={k: owners[k] for k in after if owners.get(k)})
+        owners = {key: owners[key] for key in after | started if owners.get(key)}
+        new = _Failures(imports=after, deployments=owners, started=started)
         body, version = new.model_dump_json(), stored.version if stored else 0
         if new == before or ledger.put_document(_FAILURES, body, version):
             return
@@ -136,9 +150,13 @@ def list_failed_imports(ledger: Ledger, now: float, deployment: str = "") -> lis
     return [
         problem
         for one in _read_shared(ledger, _FAILURES, _Failures)
-        for name, (at, problem) in one.imports.items()
+        for name, (at, problem) in _select_due(one, now).items()
         if _is_recent(at, now) and deployment in {"", one.deployments.get(name, deployment)}
     ]
+
+
+def _select_due(failures: _Failures, now: float) -> dict[str, tuple[float, str]]:
+    return {key: one for key, one in failures.started.items() if one[0] <= now} | failures.imports
 
 
 def _read_shared(ledger: Ledger, key: DocumentKey, model: type[Model]) -> Iterator[Model]:

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 from typing import Final, Generic
+from uuid import uuid4
 
 from pydantic import BaseModel
 from sluice_ledger.errors import LedgerError
@@ -95,3 +96,41 @@ class ImportDocument(Generic[Model]):
                 code="ConcurrentImport",
             )
         self._version = version
+
+
+class _Unconfirmed(BaseModel):
+    stored: dict[int, int] = {}
+    sent: dict[int, int] = {}
+    receipt: str = ""
+    """The content of the ledger's receipt if it has stored `sent`."""
+
+
+class InFlight:
+    """The corrections that the ledger has stored, although their run ended before the response.
+
+    A person may have corrected them since, so they must not replace a label again.
+    """
+
+    def __init__(self, ledger: MonitoringStore, name: str) -> None:
+        self._name, self._store = name, ImportDocument(ledger, f"{name}-sent", _Unconfirmed)
+        last = self._saved = self._store.loaded
+        receipt = ledger.get_document(build_key(f"{name}-receipt")) if last.sent else None
+        self.stored = last.stored | (last.sent if receipt and receipt.body == last.receipt else {})
+        """The hash of each such row, by its key."""
+
+    def announce(self, rows: dict[int, int]) -> str:
+        """Save the keys and hashes of a batch before it is sent, and return its `receipt`."""
+        token = uuid4().hex
+        self._save(_Unconfirmed(stored=self.stored, sent=rows, receipt=f"{token} {len(rows)}"))
+        self.stored = {key: one for key, one in self.stored.items() if key not in rows}
+        return f"{self._name}.{token}"
+
+    def clear(self) -> None:
+        """Forget all rows, because the log has them, or because they are to be sent again."""
+        self.stored = {}
+        self._save(_Unconfirmed())
+
+    def _save(self, content: _Unconfirmed) -> None:
+        if content != self._saved:
+            self._store.save(content)
+        self._saved = content

@@ -42,6 +42,7 @@ from sluice.services.labels.incremental.progress import (
     NO_RANK,
     POSITIONS,
     ImportDocument,
+    InFlight,
     Progress,
     build_key,
     find_top_rank,
@@ -99,7 +100,7 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     address = strip_login(request.source.path)
     options = [request.source.title, request.watermark, request.correct, request.deployment]
     name = digest_json(address)[-16:] + digest_json(options)[-16:]
-    is_new = False
+    is_new, only = False, "" if request.deployment == SHARED else request.deployment
 
     def record_rejections(report: ImportReport) -> None:
         if count := report.counts["rejected"] + report.counts["contradicting"]:
@@ -112,7 +113,16 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
     try:
         store = ImportDocument(ledger, name, Progress)
         is_new = store.is_new
-        report = _run(ledger, request, store, _open_log(ledger, name, request), record_rejections)
+        only = "" if is_new else only  # an import that has never worked may name no deployment
+        if request.is_scheduled or not is_new:
+            unfinished = f"The import of labels from {address} was killed, or has run for an hour"
+            report_import(ledger, name, unfinished, time.time(), only, is_start=True)
+        log, in_flight = _open_log(ledger, name, request), InFlight(ledger, name)
+        report = _run(ledger, request, store, log, in_flight, before_save=record_rejections)
+    except KeyboardInterrupt:  # a person has stopped it
+        with suppress(LedgerError):
+            report_import(ledger, name, "", time.time(), only, is_start=True)
+        raise
     except Exception as error:
         code = getattr(error, "code", "") or type(error).__name__  # its message may quote data
         if (request.is_scheduled or not is_new) and code != "ConcurrentImport":
@@ -120,8 +130,6 @@ def import_labels(ledger: Ledger, request: LabelImport) -> ImportReport:
                 f"The import of labels from {address} failed with {code}. The job that runs it has"
                 " the details in its output, or run the same `sluice ledger label` yourself"
             )
-            # An import that has never worked may name no existing deployment.
-            only = "" if is_new or request.deployment == SHARED else request.deployment
             with suppress(LedgerError):
                 report_import(ledger, name, problem, time.time(), only)
         raise
@@ -152,6 +160,8 @@ def _run(
     request: LabelImport,
     store: ImportDocument[Progress],
     log: RowLog,
+    in_flight: InFlight,
+    *,
     before_save: Callable[[ImportReport], None],
 ) -> ImportReport:
     source, before = request.source, Progress() if request.full else store.loaded
@@ -163,6 +173,8 @@ def _run(
         log.last = RecentRows(
             floor=find_top_rank(one for one in before.parts if one.sent == POSITIONS)
         )
+    if request.full:
+        in_flight.clear()
     log.renew(now := time.time())
     is_due = read is read_query and abs(now - before.read_all_at) >= _READ_ALL_SECONDS
     all_rows = is_due or log.last.floor > NO_RANK
@@ -198,13 +210,16 @@ def _run(
             staged,
             progress,
             store,
-            SendOptions(floor=cautious, correct=correct, deployment=request.deployment),
+            SendOptions(
+                floor=cautious, correct=correct, deployment=request.deployment, in_flight=in_flight
+            ),
             before_save=before_save,
             forget=rejected.append,
             remember=log.add_to_journal,
         )
         log.append(staged.find_accepted(rejected), floor=NO_RANK)
         log.clear_journal()
+        in_flight.clear()
         store.save(progress.advance(POSITIONS))
     report.counts["behind"] = changes.behind
     return report

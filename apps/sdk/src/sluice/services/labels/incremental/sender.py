@@ -16,7 +16,12 @@ from sluice_ledger.records import Label
 from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.labels.file_submission import BATCH, MAX_SHOWN, format_contradictions
-from sluice.services.labels.incremental.progress import POSITIONS, ImportDocument, Progress
+from sluice.services.labels.incremental.progress import (
+    POSITIONS,
+    ImportDocument,
+    InFlight,
+    Progress,
+)
 from sluice.services.labels.incremental.staging import SUBMITTED, Entry, StagedRows
 from sluice.services.labels.outcome_files import parse_label
 from sluice.services.labels.table_file import TableRow
@@ -36,6 +41,7 @@ class SendOptions:
     prediction, because it may have expired."""
     correct: bool
     deployment: str
+    in_flight: InFlight
 
 
 class _Due(NamedTuple):
@@ -44,6 +50,10 @@ class _Due(NamedTuple):
     key: int
     label: Label
     versions: list[Entry]
+
+    @property
+    def hashed(self) -> int:
+        return self.versions[0][1]
 
 
 @dataclass(slots=True, kw_only=True)
@@ -124,7 +134,7 @@ def send_labels(
                 saved.has_rejected |= report.counts["rejected"] > 0
                 saved.skipped = report.counts["skipped"]
                 store.save(saved)
-            rejected = set(_submit(ledger, batch, options.floor, report))
+            rejected = set(_submit(ledger, batch, options, report))
             for key in rejected:
                 forget(key)
             before_save(report)
@@ -134,14 +144,23 @@ def send_labels(
     return report
 
 
-def _submit(ledger: Ledger, batch: list[_Due], floor: float, report: ImportReport) -> Iterator[int]:
+def _submit(
+    ledger: Ledger, batch: list[_Due], options: SendOptions, report: ImportReport
+) -> Iterator[int]:
     """Submit a batch, and yield the key of each label that may have been rejected."""
-    if due := [one for one in batch if one.rank >= floor]:
-        labels = [one.label for one in due]
-        report.add(labels, result := ledger.take_labels(labels))
-        is_listed = len(result.refused) == _count_refused(labels, result)
-        for at in [one.index for one in result.refused] if is_listed else range(len(due)):
-            yield due[at].key
+    floor, stored = options.floor, options.in_flight.stored
+    listed = [one for one in batch if one.rank >= floor]
+    if again := [one for one in listed if stored.get(one.key) == one.hashed]:
+        labels = [replace(one.label, correction=False) for one in again]
+        result = ledger.take_labels(labels)  # only to learn which ones were rejected
+        known = result.known + result.contradicting
+        report.add(labels, replace(result, known=known, contradicting=0, contradictions=()))
+        yield from _list_refused(again, result)
+    if due := [one for one in listed if stored.get(one.key) != one.hashed]:
+        labels, rows = [one.label for one in due], {one.key: one.hashed for one in due}
+        receipt = options.in_flight.announce(rows) if options.correct else ""
+        report.add(labels, result := ledger.take_labels(labels, receipt=receipt))
+        yield from _list_refused(due, result)
     if old := [one for one in batch if one.rank < floor]:
         labels = [replace(one.label, correction=False) for one in old]
         report.add_old(labels, result := ledger.take_labels(labels, answered_only=True))
@@ -149,7 +168,12 @@ def _submit(ledger: Ledger, batch: list[_Due], floor: float, report: ImportRepor
             yield old[refusal.index].key
 
 
-def _count_refused(labels: Sequence[Label], result: BatchResult) -> int:
+def _list_refused(due: list[_Due], result: BatchResult) -> list[int]:
+    is_listed = len(result.refused) == _count_refused(due, result)
+    return [due[one.index].key for one in result.refused] if is_listed else [one.key for one in due]
+
+
+def _count_refused(labels: Sequence[object], result: BatchResult) -> int:
     return len(labels) - sum(int(getattr(result, name)) for name in _FATES)
 
 
