@@ -153,11 +153,12 @@ class ClusterSettings(Section):
 
         An omitted key gets the generic default, as in the first release. Only `tune` keeps its own
         defaults, so that raising `parallel` does not cut its timeout to an hour. Without settings
-        of its own, `refit` uses those of `train`, because it fits the same model.
+        of its own, `refit` uses those of `train`, because it fits the same model, and
+        `predict-holdout` uses those of `evaluate`.
         """
         given, default = self.steps.get(name), STEPS["validate" if is_own_task(name) else name]
-        if given is None and name == "refit":
-            return self.step("train")
+        if given is None and (like := {"refit": "train", "predict-holdout": "evaluate"}.get(name)):
+            return self.step(like)
         if given is None or name != "tune":
             return given or default
         stated = {key: getattr(given, key) for key in given.model_fields_set}
