@@ -7,6 +7,7 @@ from sluice.services.project import write_draft
 from sluice.services.training.script import Script
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
+from sluice_monitor.retraining.fingerprints import take_fingerprints
 from support.cli.command_line import sluice
 
 SCRIPT = """\
@@ -96,3 +97,14 @@ def test_nothing_is_written_for_a_bad_function(folder, address, code):
 
     assert raised.value.code == code
     assert not (folder / "sluice.yaml").exists()
+
+
+def test_edited_function_is_new_code_for_retraining(folder):
+    (folder / "ward.py").write_text("def fit(rows):\n    return 1\n")
+    before = take_fingerprints(draft(folder, "ward.py:fit")[0], folder)
+
+    (folder / "ward.py").write_text("def fit(rows):\n    return 2\n")
+
+    after = take_fingerprints(load_project(folder / "sluice.yaml"), folder)
+    assert after.code != before.code
+    assert after.parameters == before.parameters
