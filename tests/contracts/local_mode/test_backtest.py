@@ -131,6 +131,7 @@ def test_harm_fails_the_check_of_a_pull_request(site):
     report = add_backtest(CheckReport(passed=True), file, site.folder / "build", site.target, table)
     assert not report.passed
     assert "labels proved harm" in format_report(report)
+    assert "extra loss is where" in report.backtest[1] or "spread evenly" in report.backtest[1]
 
 
 def test_the_check_of_a_pull_request_is_never_a_trusted_author(site):

@@ -7,6 +7,7 @@ from sluice.services.backtest.result import BacktestResult
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
 
+from sluice_cli.explanation import show_explanation
 from sluice_cli.options import Output
 from sluice_cli.output import console, get_width, print_json
 
@@ -28,6 +29,7 @@ def show_result(result: BacktestResult, output: Output) -> None:
     for lines in filter(None, (facts, result.notes, gates)):
         print_wrapped("\n".join(map(to_one_line, lines)))
         console.line()
+    show_explanation(result.why)
     print_verdict(result.message, result.verdict)
     print_wrapped(result.effect)
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 import numpy as np
 from numpy.typing import NDArray
+from sluice_judge.explain.conditions import Categories
 from sluice_judge.tables import PairTable
 
 from sluice_components.predict.model_rows import ModelScores, Values
@@ -39,6 +40,10 @@ class ScoredRows:
     """Each row's segment by column, as a model server tags it, or "" if it is unknown."""
     weights: NDArray[np.float64] | None = None
     """The objective's weight of each row, or NaN if it is missing or not a number."""
+    inputs: Mapping[str, Values | Categories] = field(default_factory=dict)
+    """The models' inputs that the table has, except for those that can identify a person."""
+    personal: frozenset[str] = frozenset()
+    """The columns that can, which no explanation may name."""
     left_out: Mapping[str, int] = field(default_factory=dict)
     """Counts of the other rows, by a phrase such as "in the candidate's training data"."""
     notes: tuple[str, ...] = ()

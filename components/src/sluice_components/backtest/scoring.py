@@ -11,7 +11,9 @@ import pyarrow as pa
 from numpy.typing import NDArray
 from sluice_base.errors import CodedError
 from sluice_base.text import Text
+from sluice_judge.explain.conditions import Categories, is_id_name
 from sluice_ledger.interface import Ledger
+from sluice_package.recorded_columns import find_recorded_columns
 from sluice_package.schema import Column, ColumnType
 from sluice_package.segments import list_definitions, read_segments
 from sluice_package.subjects import find_subject_column
@@ -19,7 +21,7 @@ from sluice_package.subjects import find_subject_column
 from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels, list_label_columns, read_labels
 from sluice_components.backtest.recorded import RecordedTable
-from sluice_components.backtest.scored_rows import ScoredRows
+from sluice_components.backtest.scored_rows import ScoredRows, Values
 from sluice_components.backtest.selection import RowSelection
 from sluice_components.backtest.suggestions import suggest_group, suggest_time
 from sluice_components.cell_hashes import Mask, RowHasher
@@ -182,7 +184,42 @@ class _Backtest:
             selection.notes += suggest_time(self.rows.schema, self._read_column)
         self._choose_groups(selection)
         rows = selection.build(self.rows.title, self.models, labels)
-        return replace(rows, weights=self._read_weights(selection.kept))
+        personal = frozenset(filter(None, self._list_personal()))
+        return replace(
+            rows,
+            weights=self._read_weights(selection.kept),
+            inputs=dict(self._read_inputs(selection.kept, personal)),
+            personal=personal,
+        )
+
+    def _list_personal(self) -> Iterator[str | None]:
+        yield self._job.group
+        for one in self.models:
+            subject = find_subject_column(one.package)
+            yield from (one.matcher.group, subject.name if subject else None)
+            yield from find_personal(one.training.columns)
+            yield from find_recorded_columns(one.package).withheld
+
+    def _read_inputs(
+        self, kept: Mask, personal: frozenset[str]
+    ) -> Iterator[tuple[str, Values | Categories]]:
+        """Yield the inputs for an explanation, which must never make a backtest fail."""
+        kinds = {c.name: c.type for one in self._pair for c in one.package.contract.input.columns}
+        for name, kind in kinds.items():
+            is_hidden = name in personal or is_id_name(name) or kind is ColumnType.TIMESTAMP
+            if is_hidden or not self._find_reader(name):
+                continue
+            with suppress(CodedError):
+                if kind in {ColumnType.FLOAT, ColumnType.INTEGER}:
+                    numbers = self._read_column(name, ColumnType.FLOAT).values
+                    yield name, np.asarray(numbers, dtype=np.float64)[kept]
+                else:
+                    texts = self._read_column(name, ColumnType.STRING).values.fill_null("")
+                    coded = texts.combine_chunks().dictionary_encode()
+                    yield (
+                        name,
+                        Categories(np.asarray(coded.indices)[kept], coded.dictionary.tolist()),
+                    )
 
     def _read_weights(self, kept: Mask) -> NDArray[np.float64] | None:
         if (name := self._job.weight) is None:

@@ -82,6 +82,8 @@ class Backtest:
     """Why the rows prove no safety, or no harm."""
     sums: tuple[BacktestSums, ...] = ()
     refit: Annotated[RefitCheck | None, Field(exclude_if=operator.not_)] = None
+    explanation: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    """Where the candidate is worse, from `Explanation.to_json`. No verdict depends on it."""
     is_untrusted: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """Whether a training job could have written it. The reader sets this, never the author."""
 

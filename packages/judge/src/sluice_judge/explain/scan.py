@@ -39,7 +39,7 @@ def match(segment: Segment, rows: Places) -> BoolArray:
 
 
 class Scan:
-    """A beam search for up to two conditions on inputs, and one on the class."""
+    """A beam search for up to two conditions on inputs, or one on the class."""
 
     def __init__(self, columns: Sequence[BinnedColumn], rows: Places, extra: FloatArray) -> None:
         """Prepare a search of these rows, given the extra loss of each."""
@@ -51,17 +51,30 @@ class Scan:
     def find_segment(self) -> Segment:
         """Return the best segment, or no conditions if none stands out."""
         seeds = sorted(self._extend((), self._columns, 0.5), key=_get_score)[-_BEAM:]
-        grown = [self._grow(one.segment) for one in seeds if one.score >= _MIN_SCORE]
-        return self._drop_class(max(grown, key=_get_score).segment) if grown else ()
+        grown = [self._grow(one.segment, self._columns) for one in seeds if one.score >= _MIN_SCORE]
+        best = max(grown, key=_get_score).segment if grown else ()
+        inputs = tuple(one for one in best if not one.column.is_label)
+        if len(inputs) in {0, len(best)}:
+            return best
+        # A class helps to find inputs, but the loss in one class may be a gain in another.
+        columns = [one for one in self._columns if not one.is_label]
+        excess = self._excess[match(inputs, self._rows)]
+        if excess.sum() > _SPLIT_SCORE * np.linalg.norm(excess):
+            return self._grow(inputs, columns).segment
+        others = (
+            one if one.segment[0].column.is_label else self._grow(one.segment, columns)
+            for one in seeds
+        )
+        return max((self._adjust(one.segment) for one in others), key=_get_score).segment
 
-    def _grow(self, segment: Segment) -> _Scored:
+    def _grow(self, segment: Segment, columns: Sequence[BinnedColumn]) -> _Scored:
         best = self._adjust(segment)
         while True:
             used = {one.column.name for one in best.segment if not one.column.is_label}
             has_class = len(used) < len(best.segment)
             free = [
                 one
-                for one in self._columns
+                for one in columns
                 if (not has_class if one.is_label else one.name not in used)
                 and (one.is_label or len(used) < _MAX_INPUTS)
             ]
@@ -96,14 +109,6 @@ class Scan:
         kept, lost = (float((one - usual).sum()) for one in (inside, outside))
         is_clear = inside.mean() - outside.mean() > _SPLIT_SCORE * error
         return bool(is_clear) and kept >= _KEPT_LOSS * (kept + lost)
-
-    def _drop_class(self, segment: Segment) -> Segment:
-        """Prefer the inputs alone, because the confusions name the class anyway."""
-        inputs = tuple(one for one in segment if not one.column.is_label)
-        scores = [self._excess[match(one, self._rows)] for one in (inputs, segment)]
-        is_wide = len(scores[0]) > _MAX_ROW_SHARE * len(self._rows)
-        wide, narrow = (one.sum() / sqrt(len(one)) for one in scores)
-        return segment if is_wide or wide < min(narrow, 2 * _SPLIT_SCORE) else inputs
 
     def _extend(
         self, segment: Segment, columns: Sequence[BinnedColumn], power: float

@@ -32,6 +32,9 @@ _CONCENTRATION: Final = 2.0
 """A segment must lose this many times as much per row as the remaining rows."""
 _MIN_INCREASE, _MIN_LOSS_SHARE = 0.1, 0.05
 """A segment must lose this share of stable's loss on its rows, and of the whole extra loss."""
+_KEPT_SHARE, _GROSS_INCREASE = 0.7, 0.75
+"""Two equal models always trade some rows. If gains elsewhere leave less than the first share of a
+segment's loss, the segment must lose the second share of stable's loss."""
 _MIN_UNITS: Final = 10
 """With fewer days or groups, a finding applies only to those in the table."""
 _EVEN_SCORE: Final = 5.0
@@ -222,11 +225,13 @@ def _search(columns: Sequence[BinnedColumn], test: _Test) -> Iterator[tuple[Segm
 def _describe_all(rows: LossRows, found: Sequence[tuple[Segment, Places]]) -> tuple[Finding, ...]:
     extra = rows.compute_extra()
     sums = [max(float(extra[inside].sum()), 0.0) for _, inside in found]
-    total = max(float(extra.sum()), sum(sums))
+    net = float(extra.sum())
+    total = max(net, sum(sums))
     findings = (
         _describe(rows, segment, inside, extra[inside], own / total)
         for (segment, inside), own in zip(found, sums, strict=True)
         if own > _MIN_LOSS_SHARE * total
+        and (net >= _KEPT_SHARE * own or own > rows.losses[0, inside].sum() * _GROSS_INCREASE)
         and (rows.is_candidate is None or 0 < rows.is_candidate[inside].mean() < 1)
     )
     return tuple(sorted(findings, key=lambda one: -one.loss_share))

@@ -15,6 +15,8 @@ from sluice_core.api.v1alpha1 import MirrorStep, Spec, Step, Strategy, StrategyT
 from sluice_core.backtest import BACKTEST, Backtest, RefitCheck, RefitResult
 from sluice_core.phase import Phase
 from sluice_core.types import ModelComparison, Revision, Verdict
+from sluice_judge.explain.losses import choose_gate, explain_table
+from sluice_judge.explain.result import Explanation
 from sluice_judge.outcome import TRADE_OFF
 from sluice_judge.pairs.findings import list_pair_figures
 from sluice_judge.pairs.rows import is_present
@@ -31,6 +33,7 @@ from sluice_operator.rollout.backtest import (
 from sluice_operator.rollout.backtest_findings import describe_gate, summarize_backtest
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
+from sluice_operator.rollout.queries import build_tally_query
 from sluice_operator.rollout.segment_columns import assign_columns
 from sluice_operator.rollout.status import Status
 
@@ -148,7 +151,8 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
     if not backtest.labels:
         result = replace(_judge(trial, rows, backtest), submission=0)
         return _store(ledger, trial, result, backtest, actor) if trial.refit else result
-    known = RowSet(rows)
+    known, why = RowSet(rows), _explain(trial, rows, backtest)
+    backtest = replace(backtest, explanation=why.to_json() if why else "")
     new = Submission(
         id=_identify(trial, rows),
         at=trial.now,
@@ -178,7 +182,25 @@ def submit(ledger: Ledger, trial: Trial, rows: ScoredRows, actor: str) -> Backte
     result = count(DocumentKind.BACKTEST, 1)
     with skip_if_untrusted():  # a training job can empty the first list, but not this one
         result = count(DocumentKind.TRUSTED_BACKTEST, result.submission)
+    result = replace(result, why=None if result.verdict == Verdict.SAFE else why)
     return _store(ledger, trial, result, replace(backtest, submission=result.submission), actor)
+
+
+def _explain(trial: Trial, rows: ScoredRows, backtest: Backtest) -> Explanation | None:
+    """Return where the candidate is worse, unless it is Safe even as a first submission."""
+    first, gates = _judge(trial, rows, backtest), list_backtest_gates(trial.spec)
+    findings = [
+        (one.metric, bool(one.concern) or one.verdict == Verdict.HARM) for one in first.gates
+    ]
+    at = choose_gate(findings)
+    query = build_tally_query(gates[at], trial.status) if at >= 0 else None
+    if query is None or first.verdict == Verdict.SAFE:
+        return None
+    segments = {name: one for name, one in rows.segments.items() if name not in rows.personal}
+    table = replace(rows.build_table(rows.stable), segments=segments)
+    # The positions of examples would be those among the tested rows, which no user can look up.
+    found = explain_table(table, gates[at].metric, query, rows.inputs.items())
+    return Explanation.from_json(found.to_json())
 
 
 def _store(

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
+from sluice_judge.explain.result import Explanation, flatten_explanation
+
 from sluice._display import format_card, format_table
 
 
@@ -54,6 +56,7 @@ class BacktestResult:
         notes: What was tested, and what was assumed.
         refit: Under `retraining`, `Routine` if the candidate can pass on its recipe's proof, or
             else `Unusual`, `Unproven` or `Excluded`. Empty if it has no validation on history.
+        why: Where the candidate is worse, unless it is Safe.
     """
 
     verdict: str
@@ -71,6 +74,7 @@ class BacktestResult:
     gates: tuple[BacktestGate, ...] = field(repr=False)
     notes: tuple[str, ...] = field(repr=False)
     refit: str = field(default="", repr=False)
+    why: Explanation | None = field(default=None, repr=False)
 
     @property
     def is_stored(self) -> bool:
@@ -92,11 +96,12 @@ class BacktestResult:
 
     def to_dict(self) -> dict[str, Any]:
         """Return the values as `sluice rollout backtest -o json` prints them."""
-        return asdict(self)
+        return asdict(self) | flatten_explanation(self.why)
 
     def _repr_html_(self) -> str:
         rows = ((one.name, one.concern or one.verdict, one.message) for one in self.gates)
-        notes = format_table(("note",), ((one,) for one in (*self.notes, self.effect)))
+        why = (self.why.summary,) if self.why else ()
+        notes = format_table(("note",), ((one,) for one in (*why, *self.notes, self.effect)))
         gates = format_table(("gate", "verdict", "figures"), rows)
         return format_card(self.message, self.summarize(), gates, notes)
 

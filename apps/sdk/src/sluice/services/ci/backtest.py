@@ -39,8 +39,9 @@ def add_backtest(
     except KNOWN_ERRORS as error:
         return report.model_copy(update={"backtest": (f"Not backtested: {format_message(error)}",)})
     facts = (f"{key}: {text}" for key, text in result.summarize().items() if key != "candidate")
+    why = (result.why.summary,) if result.why else ()
     report = report.model_copy(
-        update={"backtest": (result.message, "; ".join(facts), *result.notes)}
+        update={"backtest": (result.message, *why, "; ".join(facts), *result.notes)}
     )
     refused = {"passed": False, "error": "the backtest proved that the model is worse than stable"}
     return report.model_copy(update=refused) if result.verdict == Verdict.HARM else report
