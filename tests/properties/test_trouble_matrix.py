@@ -10,6 +10,7 @@ A cell of `MATRIX` is one of:
 """
 
 import re
+from dataclasses import replace
 
 import pytest
 from support.house import ROOT
@@ -80,6 +81,22 @@ def test_the_result_is_right_or_names_its_cause(name, path, packages, tmp_path):
         assert (verdict == SAFE) == trouble.is_good, output
         assert verdict == HARM or cell != "harm", output
         assert verdict != REFUSED, output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [name for name, one in TROUBLES.items() if not one.task.loss])
+def test_a_custom_loss_gets_no_wrong_verdict_either(name, tmp_path):
+    trouble = TROUBLES[name]
+    task, loss = trouble.task, "(prediction - label) ** 2"
+    if task.classes:
+        rare = " * (20 if label == 'fraud' else 1)" * (task.goal == "detect")
+        loss = f"(prediction != label){rare}"
+    run = Run(replace(task, loss=loss), trouble.draw(), (), tmp_path)
+
+    verdict = run.judge(PATHS["compare"])
+
+    assert verdict != (HARM if trouble.is_good else SAFE), run.output
+    assert verdict == SAFE or CELLS[name, "compare"] != "safe", run.output
 
 
 def test_every_trouble_has_a_cell_on_every_path():

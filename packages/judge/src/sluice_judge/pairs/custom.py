@@ -16,7 +16,7 @@ from sluice_judge.pairs.rows import PairRows, Values
 from sluice_judge.pairs.wealth import bet_on_mean
 from sluice_judge.unbounded_mean import MIN_EFFECTIVE_SIZE
 
-_MISSED_SIZE, _SKEWED_SIZE = 2.0, 4.0
+_MISSED_SIZE, _SKEWED_SIZE = 2.0, 6.0
 """The size of the losses that a sample may have missed, in typical losses and in extra losses.
 
 Source: `tools/bench/judge/goals.py`.
