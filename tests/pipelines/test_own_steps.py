@@ -7,8 +7,11 @@ from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.train import training_pipeline
 from sluice_pipelines.verification import make_again
 from support.data.training_projects import tumour_project, tumour_rows
+from support.kubeflow.local_runner import use_local_kubeflow
+from support.kubeflow.metadata import pass_metadata_like_the_backend
 
 SOURCE = """\
 def is_accurate(rows, model, metrics):
@@ -65,3 +68,17 @@ def test_editing_a_function_reruns_only_its_task_and_those_that_follow(tmp_path,
     with pytest.raises(PipelineFailedError, match=r"own\.is_accurate: the check returned False"):
         train(SOURCE.replace("> 0.8", "> 1"))
     assert len(versions()) == before
+
+
+@pytest.mark.slow
+def test_kubeflows_own_runner_registers_the_same_package(tmp_path, runner):
+    (tmp_path / "own.py").write_text(SOURCE)
+    project, place = tumour_project(tmp_path, **SECTIONS), Workspace(root=tmp_path / "work")
+    first = run_local(project, base=tmp_path, workspace=place.root, runner=runner)
+
+    with use_local_kubeflow(tmp_path / "outputs"), pass_metadata_like_the_backend():
+        finished = training_pipeline(project)(
+            base=str(tmp_path), tracking_uri=place.tracking_uri, artifacts=str(place.artifacts)
+        )
+
+    assert finished.outputs["registered"].metadata["digest"] == first.digest

@@ -61,7 +61,7 @@ def build_arguments(project: Project) -> TaskArguments:
         | _ask_for_detected_class(project)
         | (_name_owner(project) if project.features.select else {})
     )
-    steps = [plan_step(project, step) for step in project.steps if step.after == "split"]
+    steps = [[*plan_step(project, step)] for step in project.steps if step.after == "split"]
     return TaskArguments(
         ingest={
             "source": pack(whole["source"]),
