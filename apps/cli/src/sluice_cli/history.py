@@ -17,6 +17,7 @@ from sluice.services.history.explain import (
 from sluice.services.history.source import ReplayedAttempt, load_attempt
 from sluice.services.installation.target import Target
 
+from sluice_cli.explanation import show_explanation
 from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
@@ -77,6 +78,7 @@ def print_decisions(
 ) -> None:
     """Print the decisions as text."""
     console.print(f"[bold]{escape(format_outcome(record))}[/]\n", soft_wrap=True)
+    show_explanation(record.why, console)
     for note in record.notes:
         console.print(f"[yellow]{escape(note)}[/]", soft_wrap=True)
     complete = (format_decision(record, one) for one in decisions)

@@ -329,6 +329,7 @@ def _explain(record: "ReplayedAttempt", at: int | str, html: PathLike | None) ->
         attempt=record.attempt,
         outcome=found["outcome"]["result"],
         summary=explain.format_outcome(record),
+        why=record.why,
         notes=tuple(record.notes),
         decisions=tuple(found["decisions"]),
         _texts=tuple(explain.format_decision(record, one) for one in decisions),

@@ -4,12 +4,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from html import escape
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from typing_extensions import override
 
 from sluice._display import format_card, format_table
 from sluice.services.messages.python_wording import render, render_stored
+
+if TYPE_CHECKING:
+    from sluice_judge.explain.result import Explanation as LossExplanation
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -209,6 +212,7 @@ class Explanation:
         attempt: The number of the attempt.
         outcome: An outcome such as `Promoted`, or the phase of an attempt that has not ended.
         summary: The outcome and its reason in one sentence.
+        why: Where the candidate was worse, after labels have rolled it back or paused it.
         notes: Notes on missing parts of the record.
         decisions: The decisions, with the keys of `sluice rollout explain -o json`.
     """
@@ -220,6 +224,7 @@ class Explanation:
     notes: tuple[str, ...]
     decisions: tuple[Mapping[str, Any], ...]
     _texts: tuple[tuple[str, str], ...]
+    why: "LossExplanation | None" = None
 
     @override
     def __repr__(self) -> str:
@@ -227,7 +232,8 @@ class Explanation:
 
     @override
     def __str__(self) -> str:
-        return "\n\n".join((self.summary, *self.notes, *map("\n".join, self._texts)))
+        why = (self.why.summary,) if self.why else ()
+        return "\n\n".join((self.summary, *why, *self.notes, *map("\n".join, self._texts)))
 
     def _repr_html_(self) -> str:
         notes = (f"<p>{escape(note)}</p>" for note in self.notes)

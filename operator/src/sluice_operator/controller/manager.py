@@ -21,6 +21,7 @@ from sluice_kube.resources import Kind
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
+from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.gateway.gateways import Gateways
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
@@ -171,8 +172,11 @@ class Operator:
             self.open_ledger
             and AuditSources(self.open_ledger, self.recorder_cluster, self.store, built.clock)
         )
+        explainer = Explainer(self.open_ledger, self.queue.add)
+        notifier.explain = explainer.add_summary
         dependencies = replace(
             built,
+            explainer=explainer,
             audit=audit,
             find_rejection=audit.find_rejection,
             recording=RecordingSync(self.open_ledger, self.queue.add),
@@ -224,6 +228,7 @@ class Operator:
             self._dependencies.notifier.run(self.may_write),
             self._dependencies.audit.run(),
             self._dependencies.recording.run(),
+            self._dependencies.explainer.run(),
         ):
             self._run()
 

@@ -87,6 +87,8 @@ class Notifier(Collector):
     ) -> None:
         self.notify: Callable[[Key], None] = lambda _key: None
         """Requests a pass of a deployment whose deliveries have changed."""
+        self.explain: Callable[[Key, NotificationStatus], NotificationStatus] = lambda _, one: one
+        """Adds the explanation to a notification just before it is sent."""
         self._file, self._clock, self._timeout_seconds = file, clock, timeout_seconds
         self._lock = threading.Lock()
         self._text: str | None = None
@@ -262,6 +264,7 @@ class Notifier(Collector):
 
     def _send(self, receiver: Receiver, key: Key, entry: NotificationStatus) -> SendResult:
         assert self._file is not None
+        entry = self.explain(key, entry)
         result = send(receiver, self._file.path.parent, key, entry, self._timeout_seconds)
         self._results.labels(receiver.name, "failed" if result.error else "delivered").inc()
         with self._lock:

@@ -34,6 +34,7 @@ from typing_extensions import override
 from sluice_operator.backend.kubernetes.relays import read_templates
 from sluice_operator.backend.seldon.server_capacity import read_sizes
 from sluice_operator.controller.correction import Specs, collect_specs
+from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.notifier import Notifier
@@ -96,6 +97,7 @@ class ObjectMemory(Memory):
     """The pending RolloutActions of the deployment."""
     format_query: Callable[[GateQuery], str]
     notifier: Notifier
+    explainer: Explainer
     monitor_events: Sequence[MonitorEvent]
     """The latest events of the deployment's monitor, newest first."""
     result: ReconcileResult = field(init=False)
@@ -136,6 +138,7 @@ class ObjectMemory(Memory):
             self._write(self.result, shown, headline, matters=matters)
         state.status, state.notifications = status, outbox.entries
         state.last_monitor_event = last_event
+        self.explainer.note(key, result.spec, result.before, status)
         self.notifier.commit(key, outbox)
         state.buffer.note(PendingWrites(events=outbox.build_events(now)))
 

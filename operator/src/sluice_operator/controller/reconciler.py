@@ -36,6 +36,7 @@ from sluice_operator.controller.clearance import Clearances, Governed
 from sluice_operator.controller.clearance_status import restore_governance
 from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
+from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.label_sync import find_maturity
 from sluice_operator.controller.monitor_states import MonitorStates
@@ -123,6 +124,7 @@ class Dependencies:
     notifier: Notifier = field(default_factory=Notifier)
     audit: AuditWriter = field(default_factory=AuditWriter)
     recording: RecordingSync = field(default_factory=RecordingSync)
+    explainer: Explainer = field(default_factory=Explainer)
     gateway: Callable[[Object, Spec], tuple[Condition, ...]] = lambda _body, _spec: ()
     """Returns the access and fallback conditions. Called in each pass before any routing."""
     is_unguarded: Callable[[Object], bool] = lambda _body: False
@@ -213,6 +215,7 @@ class Reconciler:
             self._deps.notifier.forget(key)
             self._deps.audit.forget(key)
             self._deps.recording.forget(key)
+            self._deps.explainer.forget(key)
             return None
         problems: list[str] = []
         try:
@@ -296,6 +299,7 @@ class Reconciler:
         state.external = ExternalStatus(
             conditions=conditions + reports,
             governance=governed.status,
+            explanations=deps.explainer.observe(key, state.uid, state.known),
             stream=stream,
             backend=backend,
             registry=known if known.alias or known.pinned or is_reported else None,
@@ -385,6 +389,7 @@ class Reconciler:
             waiting=tuple(one for one in waiting if not is_from_velero(one)),
             format_query=clients.evidence.format_query,
             notifier=self._deps.notifier,
+            explainer=self._deps.explainer,
             monitor_events=self._deps.monitors.get_events(key),
         )
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 
 from sluice_core.api.status import (
+    ExplanationStatus,
     GovernanceStatus,
     NotificationStatus,
     RegistryStatus,
@@ -82,6 +83,7 @@ class ExternalStatus:
     backend: str | None = None
     stream: StreamStatus | None = None
     governance: GovernanceStatus | None = None
+    explanations: tuple[ExplanationStatus, ...] = ()
     is_resolving: bool = False
     """Whether the spec is not yet observed, so that `Healthy` is not mistaken for its outcome."""
     rejection: str = ""

@@ -123,10 +123,11 @@ class StatusView:
         troubles = (_FIGURE.sub("", c.message) for c in external.conditions if c.status is False)
         serving = self.seen.serving
         failures = serving.error, serving.route_error, self.stall.message, *troubles
-        texts = (
+        texts = tuple(
             c.message for c in external.conditions if c.type in {ACCESS_ENFORCED, INPUTS_RECORDED}
         )
         reports = external.registry, external.notifications, external.stream, external.governance
+        texts += tuple(one.details for one in external.explanations)
         backtests = (one.backtest.facts.at for one in self.status.gates.values() if one.backtest)
         waits = (
             get_code(self.status.message) == WAITING,
@@ -177,6 +178,7 @@ class StatusView:
             if get_code(status.message) == WAITING and spec.starts_backtests
             else None,
             "recordedLabels": count_recorded_labels(self.external.conditions) or None,
+            "explanations": [one.to_dict() for one in self.external.explanations] or None,
             "registry": registry.to_dict() if registry else None,
             "notifications": [one.to_dict() for one in self.external.notifications] or None,
             "notifiedStall": forecaster.find_notified_stall(),

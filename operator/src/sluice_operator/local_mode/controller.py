@@ -30,6 +30,7 @@ from sluice_kube.resources import (
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
+from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
 from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.log_engine import LogEngines
@@ -135,6 +136,8 @@ class Controller:
         self.audit, self._is_recording = AuditWriter(sources, clock), False
         self.audit.notify = self._queue.add
         self.recording = RecordingSync(open_ledger, self._queue.add, LOCAL_REFRESH_SECONDS)
+        self.explainer = Explainer(open_ledger, self._queue.add)
+        self._notifier.explain = self.explainer.add_summary
         self._streams = (
             StreamWatch(streams, store, STREAM_INTERVALS, self._queue.add) if streams else None
         )
@@ -157,6 +160,7 @@ class Controller:
             notifier=self._notifier,
             audit=self.audit,
             recording=self.recording,
+            explainer=self.explainer,
             ledger_state=lambda _key: _read_ledger_state(home),
             find_rejection=lambda _key, spec, status: find_rejection(spec, status),
             gateway=gateway.apply if gateway else lambda *_: (),
@@ -187,6 +191,7 @@ class Controller:
             self._notifier.run(),
             self.audit.run(),
             self.recording.run(),
+            self.explainer.run(),
             closing(self._logs) if self._logs else nullcontext(),
         ):
             while not stop.is_set():

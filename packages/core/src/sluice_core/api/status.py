@@ -338,7 +338,7 @@ class GateStatus(StatusModel):
     warning_code: Word = ""
     """An assumption that the counts contradict, which `message` explains: `BurstsAboveLimit`,
     `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`, `OneOutcome`,
-    `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvertedLabels`,
+    `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvalidLoss`, `InvertedLabels`,
     `ProvisionalLabels`, `ImmatureLabels` or `ClippedLoss`. Labels that do not pair give
     `DifferentRequestIds`, `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or
     `EarlierLabels`. `NoCommonPeriod` means that the counts of the two revisions could not be
@@ -348,7 +348,7 @@ class GateStatus(StatusModel):
     Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`, `CumulativeLoss`, `NoAnchor`,
     `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`, `StableAtChance`, `UnrelatedLabels`,
     `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`, `CommonClass`, `RepeatedRows`,
-    `Unweighted`, `SharedFailures`, `Withdrawn` or `Suspected`."""
+    `Unweighted`, `LossNotJudged`, `SharedFailures`, `Withdrawn` or `Suspected`."""
     segments: tuple[SegmentStatus, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
     """Harmed segments first, thin ones last. `rollout explain --verbose` lists all of them."""
     unjudged_columns: tuple[UnjudgedColumn, ...] = Field(default=(), max_length=MAX_SHOWN_SEGMENTS)
@@ -527,6 +527,20 @@ class RegistryStatus(StatusModel):
 
 MAX_NOTIFICATIONS = 50
 """Undelivered notifications in the status of one deployment."""
+
+
+MAX_EXPLANATIONS = 5
+
+
+class ExplanationStatus(StatusModel):
+    """Where the candidate of an attempt was worse. It identifies no row and no person."""
+
+    attempt: Count = 0
+    """Number of the attempt."""
+    summary: Text = ""
+    """The conclusion in one sentence."""
+    details: JsonText = ""
+    """The segments with their figures, as JSON. `sluice rollout explain` shows them."""
 
 
 class NotificationStatus(StatusModel):
@@ -856,8 +870,8 @@ _FIELD_ORDER = (
     " waivers progress manualPause keptPauses keptFindings pause retreat goingBack accepted"
     " followUp newInputs interruption outages backend preview stableAway blindSince unreadySince"
     " driftSince steadySince rejected retried refitsWithdrawnAt lastAction gates backtest"
-    " backtestGates recordedLabels history registry notifications lastMonitorEvent notifiedStall"
-    " stream governance conditions"
+    " backtestGates recordedLabels history explanations registry notifications lastMonitorEvent"
+    " notifiedStall stream governance conditions"
 )
 """The order of the fields in the CRD and the reference. Any others follow."""
 
@@ -934,6 +948,10 @@ class ModelDeploymentStatus(StatusModel, RolloutState, json_schema_extra=_sort_f
     """Recorded rows with a label. Absent if there are none, or personal inputs are withheld."""
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
+    explanations: tuple[ExplanationStatus, ...] = Field(
+        default=(), max_length=MAX_EXPLANATIONS, exclude_if=lambda found: not found
+    )
+    """Why labels rolled back or paused the latest attempts, newest last."""
     registry: RegistryStatus | None = None
     """Registry models: the alias's version, and which outcomes were written back."""
     notifications: tuple[NotificationStatus, ...] = Field(default=(), max_length=MAX_NOTIFICATIONS)

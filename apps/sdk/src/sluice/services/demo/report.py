@@ -23,4 +23,10 @@ def write_report(path: Path, summary: dict[str, Any], finished: Sequence[Finishe
 def _rollout_to_dict(one: FinishedRollout, numbers: dict[str, Any]) -> dict[str, Any]:
     page = build_attempt_page(build_record(one.act.name, one.attempt.number, one.replay))
     headline = describe_ending(page.record, page.tiles)
-    return {"story": one.act.story, "numbers": numbers, "page": page, "headline": headline}
+    return {
+        "story": one.act.story,
+        "numbers": numbers,
+        "page": page,
+        "headline": headline,
+        "why": one.why,
+    }

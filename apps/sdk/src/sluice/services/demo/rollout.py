@@ -6,14 +6,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sluice_core.api.load import load
-from sluice_core.phase import IDLE_PHASES, Phase
+from sluice_core.phase import IDLE_PHASES, Outcome, Phase
+from sluice_judge.explain.losses import has_row_losses
+from sluice_judge.explain.result import Explanation
 from sluice_kube.errors import ExternalError
+from sluice_operator.controller.explainer import NOTIFICATION_SECONDS
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import CONCERN_PAUSES, Attempt, PauseReason, Status
 
 from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.demo.site import Site, locate_logs
+from sluice.services.rollouts.view import find_explanation
 
 POLL_SECONDS = 0.2
 RECORD_SECONDS = 60.0
@@ -41,6 +45,7 @@ class FinishedRollout:
     """The end time. Like `began`, it is in seconds since the epoch."""
     replay: Sequence[ReplayedDecision]
     """Every decision of the attempt, replayed."""
+    why: Explanation | None = None
 
     @property
     def is_expected(self) -> bool:
@@ -123,7 +128,21 @@ def run_rollout(
         began=began,
         ended=time.time(),
         replay=await_record(site, name, mine[-1].number),
+        why=_await_explanation(site, name, mine[-1]),
     )
+
+
+def _await_explanation(site: Site, name: str, attempt: Attempt) -> Explanation | None:
+    """The controller explains a rollback on labels shortly after it."""
+    deadline = time.monotonic() + 2 * NOTIFICATION_SECONDS
+    while attempt.outcome is Outcome.ROLLED_BACK and time.monotonic() < deadline:
+        body = site.rollouts.find(name)
+        gates = (one for one in body["status"].get("gates", ()) if one["verdict"] == "Harm")
+        why = find_explanation(body, attempt.number)
+        if why or not all(has_row_losses(one["metric"]) for one in gates):
+            return why
+        time.sleep(POLL_SECONDS)
+    return None
 
 
 def await_record(site: Site, name: str, attempt: int) -> Sequence[ReplayedDecision]:

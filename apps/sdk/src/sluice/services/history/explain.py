@@ -13,6 +13,7 @@ from sluice_core.phase import LOG_WORDS
 from sluice_core.tally import Tally
 from sluice_core.text import escape_controls, format_count
 from sluice_core.types import KpiSums, Pairs, Verdict, Window
+from sluice_judge.explain.result import flatten_explanation
 from sluice_judge.pairs import table
 from sluice_operator.controller.figures import describe_gates
 from sluice_operator.rollout.replay import ReplayedDecision
@@ -89,6 +90,7 @@ def decisions_to_dict(
         "name": record.name,
         "attempt": record.attempt,
         "outcome": find_outcome(record.replay, record.attempt, record.later_events).to_dict(),
+        **(flatten_explanation(record.why) if record.why else {}),
         "notes": list(record.notes),
         "decisions": [explain_decision(record, one) for one in decisions],
     }

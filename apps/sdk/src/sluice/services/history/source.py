@@ -1,7 +1,8 @@
 """Loads an attempt's record from a state directory, a cluster or a RolloutRun file."""
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,8 @@ import yaml
 from sluice_core.errors import SpecError
 from sluice_core.text import format_count
 from sluice_core.yaml_loader import MACHINE_FILE_LIMITS, load_yaml_documents
+from sluice_judge.explain.result import Explanation
+from sluice_kube.errors import SluiceError
 from sluice_operator.controller.journal import entries_of
 from sluice_operator.controller.portable_replay import replay_portably
 from sluice_operator.controller.status import parse_time
@@ -21,6 +24,7 @@ from sluice.services.history.verify_record import find_mismatches
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target
+from sluice.services.rollouts.view import find_explanation
 
 Plain = Mapping[str, Any]
 
@@ -51,6 +55,8 @@ class ReplayedAttempt:
     """The last evidence of the gates, which a decision that is not replayed has only in part."""
     confirmed: int = 0
     """The number of the last decision whose hash is in the audit log."""
+    why: Explanation | None = None
+    """Where the candidate was worse. It is in the deployment's status, and not in the record."""
 
     @property
     def is_replayed(self) -> bool:
@@ -101,6 +107,14 @@ def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAtte
             "specify a ModelDeployment, or pass a file with its RolloutRun to -f",
             code="MissingArgument",
         )
+    record = _load_stored(source, name, attempt)
+    with suppress(SluiceError):  # the record outlives its deployment
+        body = choose_installation(source).open_rollouts().find(name)
+        record = replace(record, why=find_explanation(body, record.attempt))
+    return record
+
+
+def _load_stored(source: Target, name: str, attempt: int) -> ReplayedAttempt:
     if folder := choose_installation(source).locate_file():
         return _attempt_from_home(open_home(folder), name, attempt)
     from sluice.services.history.cluster import list_runs  # noqa: PLC0415 - slow to import

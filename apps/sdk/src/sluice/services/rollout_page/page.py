@@ -11,6 +11,7 @@ from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.incident import IncidentState
 from sluice_core.errors import SpecError
 from sluice_core.model_name import format_model
+from sluice_judge.explain.result import Explanation
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import Object
 from sluice_operator.controller.model_names import add_model_names
@@ -45,7 +46,13 @@ from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
 from sluice.services.rollouts.undos import find_undos
-from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight, list_notes
+from sluice.services.rollouts.view import (
+    ROLES,
+    RolloutView,
+    find_explanation,
+    get_desired_weight,
+    list_notes,
+)
 
 _TONES: Final = {
     **dict.fromkeys(
@@ -129,6 +136,8 @@ class RolloutPage:
     """The finished attempts, newest first."""
     last_rollback: Plain | None
     """The previous attempt, if it was rolled back and the current one is still running."""
+    why: Explanation | None = None
+    """Where the candidate was worse."""
 
 
 def build_attempt_page(record: AttemptRecord) -> AttemptPage:
@@ -225,6 +234,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         revisions=_list_revisions(view) if is_current and not view.get("logOnly") else (),
         notes=_list_notes(body, view) if "conditions" in view else (),
         history=history,
+        why=find_explanation(body, record.number),
         last_rollback=history[0] if is_later and not record.is_log_only else None,
     )
 

@@ -29,6 +29,7 @@ def write_report(
         page=page,
         headline=Headline(ending.tone, f"{outcome.lead}.", [reason]),
         explanation=explanation,
+        why=record.why,
         is_replayed=record.is_replayed,
         count=len(record.replay),
         equal=not any(record.mismatched),

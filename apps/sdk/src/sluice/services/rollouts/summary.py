@@ -35,6 +35,7 @@ from sluice.services.rollouts.view import (
     find_condition,
     list_notes,
     name_models,
+    summarize_loss,
 )
 
 _REPLACED: Final = frozenset(
@@ -179,6 +180,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         yield f"{_name(held)} {snapshot.wait.describe_clearance()}."
     elif snapshot.view.get("logOnly"):
         yield from _describe_evaluation(snapshot)
+        yield snapshot.view.get("why", "") if status["phase"] != RECOMMENDED else ""
     elif retreat := status.get("retreat"):
         ending = {"revision": status["candidate"], "peakWeight": snapshot.view["peakWeight"]}
         yield from _describe_ending(snapshot, retreat | ending, "is being rolled back")
@@ -189,6 +191,7 @@ def _describe_outcome(snapshot: Snapshot) -> Iterator[str]:
         yield from _describe_failed_undo(snapshot) or [_describe_idle(snapshot)]
     else:
         yield _describe_activity(snapshot)
+        yield snapshot.view.get("why", "") if status.get("pause") else ""
         has_waits = any("wait" in one for one in status.get("gates", ()))
         is_from_older_operator = status.get("code") == "WaitingForGates" and not has_waits
         if status.get("code") not in _REPLACED or is_from_older_operator:
@@ -274,6 +277,7 @@ def _describe_ending(
             metric = find_deciding_gate(snapshot.body).get("metric", "")
             cause = f", because {HARMS.get(metric, 'a gate proved harm')}"
         yield f"{model} {verb}{cause}."
+        yield summarize_loss(snapshot.body["status"], ending.get("number", 0))
         if code not in _REPLACED:
             yield name_models(snapshot.view, ending["cause"])
         elif failure := ending.get("params", {}).get("serverFailure"):

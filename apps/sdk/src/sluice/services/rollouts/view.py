@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import Hold, HoldKind, build_change_hold
@@ -15,6 +15,9 @@ from sluice_judge.pair_evidence import Concern
 from sluice_kube.resources import Object, name_of
 from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.registry.uri import parse_version
+
+if TYPE_CHECKING:
+    from sluice_judge.explain.result import Explanation
 
 RolloutView = dict[str, Any]
 """What `sluice rollout get -o json` prints."""
@@ -34,6 +37,7 @@ _CONCERNS: Mapping[str, str] = {
     Concern.COMMON_CLASS: "Positive class is common",
     Concern.REPEATED_ROWS: "Repeated rows",
     Concern.UNWEIGHTED: "Weight not judged",
+    Concern.LOSS_NOT_JUDGED: "Custom loss not judged",
     Concern.SHARED_FAILURES: "Both versions fail",
     Concern.WITHDRAWN: "No longer Safe",
     Concern.SUSPECTED: "Harm suspected",
@@ -94,6 +98,7 @@ def build_view(body: Object) -> RolloutView:
         "error": _find_error(traffic, conditions),
         "outage": _find_outage(status, conditions),
         "modelNames": _collect_model_names(status, roles),
+        **({"why": why} if (why := summarize_loss(status, status["attempt"])) else {}),
         **({"stream": stream} if (stream := _describe_stream(status)) else {}),
         **({"governance": _describe_governance(status)} if "governance" in status else {}),
         **{
@@ -110,6 +115,22 @@ def build_view(body: Object) -> RolloutView:
 
 
 ROLES = ("stable", "candidate", "previous")
+
+
+def summarize_loss(status: Object, attempt: int) -> str:
+    """Return one sentence on where the candidate of an attempt was worse, or ""."""
+    found = (one for one in status.get("explanations", ()) if one["attempt"] == attempt)
+    return str(next((one["summary"] for one in found), ""))
+
+
+def find_explanation(body: Object, attempt: int) -> "Explanation | None":
+    """Return where the candidate of an attempt was worse, if the status still has that."""
+    for one in (body.get("status") or {}).get("explanations", ()):
+        if one["attempt"] == attempt:
+            from sluice_judge.explain.result import Explanation  # noqa: PLC0415 - slow to import
+
+            return Explanation.from_json(one.get("details", ""))
+    return None
 
 
 def is_log_only(body: Object) -> bool:
