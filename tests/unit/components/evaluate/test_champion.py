@@ -12,6 +12,7 @@ from sluice_components.model_inputs import select_inputs, select_target
 from sluice_components.project.checks import Champion
 from sluice_components.project.metrics import Metric
 from sluice_package.contract import Contract
+from sluice_package.objective import Objective
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
@@ -71,7 +72,8 @@ def test_without_a_champion_the_comparison_passes():
 def test_a_model_that_beats_the_champion_passes_in_every_metric(tmp_path, metric):
     champion = sealed(tmp_path / "champion", fitted(trips(300), GUESS).model)
     rule = RULE.model_copy(update={"metric": metric})
-    comparison = compare_with_champion(ChampionPackage(folder=champion), rule, exam(), 7)
+    new = replace(exam(), objective=Objective(goal="classify", custom_loss="prediction != label"))
+    comparison = compare_with_champion(ChampionPackage(folder=champion), rule, new, 7)
     assert comparison.standing is ChampionResult.NOT_WORSE
     assert comparison.difference > 0
     assert comparison.low > -rule.margin

@@ -1,15 +1,19 @@
 """The paired confidence interval has its stated properties."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from scipy.stats import ttest_rel
 from sluice_components.evaluate.confidence_interval import paired_interval
 from sluice_components.evaluate.metrics import ROW_METRICS
 from sluice_components.project.metrics import Metric
+from sluice_core.loss import RowLoss
 from support.data.training_rows import answers, noisy_answers
 
-GOOD = noisy_answers(2000, noise=0.6, seed=1)
-BAD = noisy_answers(2000, noise=1.4, seed=2)
+LOSS = RowLoss("3 * (prediction != label)")
+GOOD = replace(noisy_answers(2000, noise=0.6, seed=1), loss=LOSS)
+BAD = replace(noisy_answers(2000, noise=1.4, seed=2), loss=LOSS)
 
 
 @pytest.mark.parametrize("metric", Metric, ids=str)
@@ -33,6 +37,7 @@ def test_equal_arguments_give_an_equal_interval(metric):
 @pytest.mark.parametrize("metric", Metric, ids=str)
 def test_several_classes_have_an_interval_too(metric):
     pair = noisy_answers(900, 0.6, 1, classes=3), noisy_answers(900, 1.4, 2, classes=3)
+    pair = tuple(replace(one, loss=LOSS) for one in pair)
     assert paired_interval(metric, pair, 0.95, seed=3).low > 0
 
 

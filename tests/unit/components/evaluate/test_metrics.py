@@ -1,9 +1,12 @@
 """Our metrics equal scikit-learn's, for two classes and for several."""
 
+from dataclasses import replace
+
 import pytest
 from sklearn import metrics as reference
 from sluice_components.evaluate.metrics import measure, measure_all
 from sluice_components.project.metrics import Metric
+from sluice_core.loss import RowLoss
 from support.data.training_rows import answers, noisy_answers
 
 TWO = noisy_answers(500, noise=0.8, seed=1)
@@ -49,7 +52,9 @@ def test_ties_count_half():
 
 
 def test_every_metric_is_measured_if_the_model_has_probabilities():
-    assert set(measure_all(TWO)) == {metric.value for metric in Metric}
+    assert set(measure_all(replace(TWO, loss=RowLoss("prediction != label")))) == {
+        metric.value for metric in Metric
+    }
 
 
 def test_roc_auc_with_one_class_is_not_measurable():
