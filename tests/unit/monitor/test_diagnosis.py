@@ -6,13 +6,15 @@ import numpy as np
 import pytest
 from scipy.special import expit
 from sluice_components.evaluate.performance import measure_performance
+from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_ledger.batch import digest_user
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.input_table import InputTable, list_subjects
-from sluice_ledger.monitoring import DocumentKind
+from sluice_ledger.monitoring import DocumentKind, LabelledAnswer
 from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
 from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
+from sluice_monitor.diagnosis import Diagnosis
 from sluice_monitor.diagnosis_reader import FAILED, NOT_ALLOWED, NOT_RECORDED
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
@@ -228,6 +230,25 @@ def test_nothing_stored_names_a_personal_input_or_a_value_of_one_person(model):
     assert "new classes" in " ".join(diagnosis)
     assert "income" not in " ".join(diagnosis)
     assert not any(value in stored for value in ("Planted", "planted-label", "7.6543"))
+
+
+def test_few_rows_of_a_harder_mix_are_not_called_changed_outcomes():
+    reference, rng = build_reference(), np.random.default_rng(1)
+    for _ in range(10):
+        frame, said = draw(rng, 200, harder_mix)
+        rows = zip(said.predicted, said.probability.max(axis=1), frame.label, strict=True)
+        texts, _ = Diagnosis(
+            reference=reference,
+            holdout=reference.performance,
+            answers=[
+                LabelledAnswer(prediction=str(one), confidence=sure, label=label, at=1)
+                for one, sure, label in rows
+            ],
+            columns=[ColumnStatus(name="city")],
+            recorded={"city": frame.city.tolist()},
+            new_categories={},
+        ).explain()
+        assert "of city" in texts[0]
 
 
 def test_a_restarted_monitor_gives_the_same_diagnosis(model):

@@ -90,6 +90,7 @@ class Diagnosis:
         rest = excess - sum(one.effect for one in parts)
         notes = list[str]()
         if rest >= MIN_SHARE * excess and self._exceeds_holdout(rest, weights):
+            unmeasured += self._list_suspects(weights, rest)
             parts.append(self._describe_rest(rest, weights, unmeasured))
             notes += self._find_segments(weights > 0)
         elif rest >= MIN_SHARE * excess:
@@ -214,6 +215,13 @@ class Diagnosis:
             weights = tried[name]
         return parts, weights
 
+    def _list_suspects(self, weights: Floats, rest: float) -> Iterator[str]:
+        """Yield the inputs that seem to explain most of the rest, although that is not proven."""
+        for name in self._cells:
+            other = self._reweight(name, weights)
+            if other.any() and (weights - other) @ self._losses > rest / 2:
+                yield name
+
     def _advise(self, name: str, weights: Floats, usual: Floats) -> str:
         """Return the advice for the kind of values that have added the most error."""
         cells, trained = self._cells[name]
@@ -242,7 +250,7 @@ class Diagnosis:
         text, advice = "comes from changed outcomes", f"{_LIKELY}, if the labels are correct."
         if names := format_names(unmeasured):
             text += f" or from the drift of {names}, which these rows cannot separate"
-            advice = f"{_LIKELY}, if the labels and the values of {names} are correct."
+            advice = f"Retraining on recent rows may help, if the labels and {names} are correct."
         elif self.recorded:
             text += (
                 f": for the mix of inputs in training, {self._metric} is now"

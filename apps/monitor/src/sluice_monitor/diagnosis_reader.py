@@ -46,7 +46,7 @@ class DiagnosisReader:
                 texts, shares = self._explain(found, reference)
             except StoreError:
                 raise
-            except Exception:  # an alarm must not depend on its explanation
+            except Exception:  # noqa: BLE001 - an alarm must not depend on its explanation
                 _log.exception("%s: cannot explain the decay", self._name)
                 texts, shares = (FAILED,), {}
         elif signals.get(Signal.INPUT_DRIFT):
