@@ -153,6 +153,14 @@ spec:
                 description: The change and its impact, as of the last escalation or partial recovery.
                 type: string
                 maxLength: 512
+              diagnosis:
+                description: Why the model got worse and whether retraining is likely to help, as of the
+                  last alarm.
+                type: array
+                items:
+                  type: string
+                  maxLength: 512
+                maxItems: 16
               signals:
                 description: All signals that raised an alarm in this incident.
                 type: array
@@ -196,7 +204,8 @@ spec:
                 type: string
                 maxLength: 128
               evidence:
-                description: The drifted columns, each as of its alarm.
+                description: The drifted columns, each as of its alarm. Those that explain the most error
+                  are first.
                 type: array
                 items:
                   description: One input or output column compared with its reference distribution.
@@ -231,6 +240,10 @@ spec:
                       type: number
                     importance:
                       description: The column's share of the total permutation importance.
+                      type: number
+                    errorShare:
+                      description: The share of the added error that its drift explains, measured on recorded
+                        inputs.
                       type: number
                     message:
                       description: Description of the clearest difference.

@@ -179,7 +179,8 @@ spec:
                       maxLength: 4096
                 maxItems: 12
               inputs:
-                description: Input columns. Those in alarm are first, then by change times importance.
+                description: Input columns. Those in alarm are first, then by `errorShare` and change
+                  times importance.
                 type: array
                 items:
                   description: One input or output column compared with its reference distribution.
@@ -214,6 +215,10 @@ spec:
                       type: number
                     importance:
                       description: The column's share of the total permutation importance.
+                      type: number
+                    errorShare:
+                      description: The share of the added error that its drift explains, measured on recorded
+                        inputs.
                       type: number
                     message:
                       description: Description of the clearest difference.
@@ -279,6 +284,10 @@ spec:
                       type: number
                     importance:
                       description: The column's share of the total permutation importance.
+                      type: number
+                    errorShare:
+                      description: The share of the added error that its drift explains, measured on recorded
+                        inputs.
                       type: number
                     message:
                       description: Description of the clearest difference.
