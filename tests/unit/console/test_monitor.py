@@ -13,7 +13,6 @@ from sluice.services.features.store_access import open_target_store
 from sluice.services.installation.target import Target
 from sluice_components.project.load import load_project
 from sluice_console.screens import incidents as incident_screens
-from sluice_core.api.status import ModelDeploymentStatus
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
@@ -336,11 +335,12 @@ def test_the_features_page_shows_an_incident_about_served_features(shop):
 
 
 @pytest.mark.slow
-def test_a_deployment_that_fails_all_requests_names_its_stale_view(shop):
+def test_a_deployment_that_fails_all_requests_names_its_stale_view(shop, served):
     body = shop.objects.get(MODEL_DEPLOYMENT, "default", "fraud")
-    ready = {"type": "Ready", "status": "False", "reason": "RequestsFailing", "message": "503"}
-    status = body["status"] | {"conditions": [ready], "phase": "Degraded", "message": "503"}
-    status = ModelDeploymentStatus.model_validate(status).model_dump(mode="json", by_alias=True)
+    healthy = Home(root=served[0] / "original").objects.get(MODEL_DEPLOYMENT, "default", "churn")
+    status = healthy["status"] | body["status"]
+    (ready,) = (one for one in status["conditions"] if one["type"] == "Ready")
+    ready |= {"status": "False", "reason": "RequestsFailing", "message": "It failed 20 (5xx)"}
     shop.objects.replace_status(MODEL_DEPLOYMENT, body | {"status": status})
     with hold_lock(shop), open_console(Target(home=shop.root)) as client:
         alert = client.read("/deployments/default/fraud")["alert-view-spending"]
