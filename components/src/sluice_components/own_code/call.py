@@ -177,26 +177,26 @@ def _report_failure(code: OwnCode, folder: Path, *, is_personal: bool) -> Iterat
         frames = [one for one in traceback.StackSummary.from_list(frames) if one[0] != __file__]
         own = [one for one in frames if Path(one.filename).is_relative_to(folder)]
         place = f"{own[-1].filename}:{own[-1].lineno}" if own else code.file
-        problem, hint, reason = _describe(error, code, is_personal=is_personal)
+        failure = _explain(error, code, is_personal=is_personal)
         lines = traceback.format_list(frames[frames.index(own[0]) :]) if own else []
-        text = "".join(["Traceback (most recent call last):\n", *lines, f"{problem}\n"])
+        text = "".join(["Traceback (most recent call last):\n", *lines, f"{failure.problem}\n"])
         sys.stderr.write(text.replace(f"{folder}{os.sep}", ""))
-        message = f"{place}: {problem}".replace(f"{folder}{os.sep}", "")
-        raise OwnCodeError(message, hint=hint, code=reason) from None
+        message = f"{place}: {failure.problem}".replace(f"{folder}{os.sep}", "")
+        raise OwnCodeError(message, hint=failure.hint, code=failure.code) from None
 
 
-def _describe(error: BaseException, code: OwnCode, *, is_personal: bool) -> tuple[str, str, str]:
-    """Return the problem, the hint and the error code."""
+def _explain(error: BaseException, code: OwnCode, *, is_personal: bool) -> OwnCodeError:
     if isinstance(error, _TimeoutSignal):
         problem = f"{code.name} did not finish within {format_duration(code.timeout)}"
-        return problem, "make it faster, or increase its `timeout`", "FunctionTimedOut"
+        hint = "make it faster, or increase its `timeout`"
+        return OwnCodeError(problem, hint=hint, code="FunctionTimedOut")
     hint = ""
     if isinstance(error, ModuleNotFoundError):
         hint = "install it, or add it to the function's `libraries`"
     elif isinstance(error, FileNotFoundError):
         hint = "the function gets no files of the project except its code; use `joins` for tables"
     text = "the message is hidden because it may contain personal data" if is_personal else error
-    return f"{type(error).__name__}: {text}", hint, "FunctionFailed"
+    return OwnCodeError(f"{type(error).__name__}: {text}", hint=hint, code="FunctionFailed")
 
 
 @contextmanager
