@@ -95,6 +95,7 @@ spec:
                       - PredictedTotal
                       - PinballLoss
                       - TopPrecision
+                      - CustomLoss
                       - WeightedRecall
                       - WeightedAccuracy
                       - WeightedLoss
@@ -197,6 +198,13 @@ spec:
                       - rule: double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0
                         message: 'both costs must be greater than 0; use values such as {falsePositive:
                           ''1'', falseNegative: ''20''}'
+                    loss:
+                      description: 'CustomLoss: the loss of one row, which is at least 0 and lower for
+                        a better prediction. It is an expression of `label`, and of `prediction` or the
+                        positive class''s `probability`, such as `abs(prediction - label) > 0.1 * label`.'
+                      type: string
+                      maxLength: 500
+                      minLength: 1
                     kpi:
                       description: 'BusinessKPI: the business metric.'
                       type: object
@@ -298,12 +306,12 @@ spec:
                           - Target
                     by:
                       description: 'Paired and Relative Accuracy and MeanAbsoluteError, Detection, Cost,
-                        BrierScore, LogLoss, MeanSquaredError, PinballLoss and TopPrecision: columns whose
-                        segments are also judged separately. Each is a model input, or one of the project''s
-                        `slices` or `protected` columns. The gate is never Safe while one of them cannot
-                        be judged. Default: the candidate''s `slices` and `protected` columns, which delay
-                        Safe until the step''s `maxDuration` at most. `[]` turns segments off. All gates
-                        together can name 10 columns.'
+                        BrierScore, LogLoss, MeanSquaredError, PinballLoss, TopPrecision and CustomLoss:
+                        columns whose segments are judged separately. Each is a model input, or one of
+                        the project''s `slices` or `protected` columns. The gate is never Safe while one
+                        of them cannot be judged. Default: the candidate''s `slices` and `protected` columns,
+                        which delay Safe until the step''s `maxDuration` at most. `[]` turns segments
+                        off. All gates together can name 10 columns.'
                       type: array
                       items:
                         type: string
@@ -323,7 +331,7 @@ spec:
                         predictions (0.05). RejectionRate: the share of requests that the candidate rejects
                         in addition to stable''s (0.04). Detection (0.1) and ClassRecall (0.5): the share
                         of stable''s recall that is lost. Ranking: a loss of ROC AUC (0.02). Cost, BrierScore,
-                        LogLoss, MeanSquaredError, PinballLoss and WeightedLoss (0.05), PredictedTotal,
+                        LogLoss, MeanSquaredError, PinballLoss, CustomLoss and WeightedLoss (0.05), PredictedTotal,
                         TopPrecision and WeightedRecall (0.1), and WeightedAccuracy (0.02): a share of
                         stable''s value.'
                       type: string
@@ -409,108 +417,111 @@ spec:
                   x-kubernetes-validations:
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' ? self.metric in
-                      [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      ? self.metric in [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
                       ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate'']
                       : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
                       ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'',
-                      ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'', ''MeanAbsoluteError'',
-                      ''SampleRatio''] : self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                      ''PinballLoss'', ''PredictedTotal'', ''PredictionShift'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']'
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
+                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' ? self.metric in
+                      [''Accuracy'', ''Counters'', ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'',
+                      ''MeanAbsoluteError'', ''SampleRatio''] : self.metric in [''Accuracy'', ''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'',
+                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''PredictionShift'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']'
                     message: 'comparison: not supported for this metric; remove it to use the default,
                       or see the table of metrics in the ModelDeployment documentation'
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')
-                      || self.metric == ''RejectionRate'') || (has(self.margin) ? double(self.margin)
-                      > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate'', ''FeatureSkew''])'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
+                      && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || (has(self.margin)
+                      ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate'',
+                      ''FeatureSkew''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric
-                      != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) ||
-                      !has(self.margin) || double(self.margin) > 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || !has(self.margin) || double(self.margin) > 1.0'
                     message: 'margin: must be a ratio above 1 for this gate; use a value such as ''1.5'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')
-                      || self.metric == ''RejectionRate'') || !has(self.margin) || double(self.margin)
-                      < 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
+                      && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || !has(self.margin)
+                      || double(self.margin) < 1.0'
                     message: 'margin: must be a rate between 0 and 1 for this gate; use a value such as
                       ''0.01'''
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Paired'' || self.metric !=
-                      ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Paired''
+                      || self.metric != ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be an accuracy loss below 1 for a Paired gate; use a value
                       such as ''0.02'''
-                  - rule: '!(self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) ||
-                      !has(self.margin) || double(self.margin) < 1.0'
+                  - rule: '!(self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])
+                      || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be a share below 1 for this metric; use a value such as ''0.05'''
                   - rule: '!(self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) || (has(self.margin) && double(self.margin) > 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) || (has(self.margin) && double(self.margin)
+                      > 0.0)'
                     message: 'margin: missing or 0; set the acceptable mean error in the unit of the target
                       column, for example ''2.5'''
                   - rule: '!has(self.tolerance) || ((has(self.comparison) ? self.comparison : self.metric
                       in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric
-                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
+                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
+                      == ''Paired'' ? self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'', ''Cost'',
+                      ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
                       ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
-                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
-                      ? self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''BrierScore'',
-                      ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''LatencyExceedance'', ''LogLoss'',
-                      ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''RejectionRate'',
+                      ''WeightedLoss'', ''WeightedRecall''] : (has(self.comparison) ? self.comparison
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''BrierScore'',
+                      ''Cost'', ''Counters'', ''CustomLoss'', ''Detection'', ''ErrorRate'', ''LatencyExceedance'',
+                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''RejectionRate'',
                       ''TopPrecision''] && (self.metric != ''LatencyExceedance'' || has(self.threshold)))'
                     message: 'tolerance: not supported for this metric and comparison, or for LatencyExceedance
                       without a threshold; remove it'
                   - rule: '!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)
                       && (!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric
-                      != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) ||
-                      double(self.tolerance) >= 1.0))'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || double(self.tolerance) >= 1.0))'
                     message: 'tolerance: requires an explicit margin, must not exceed it, and must be
                       at least 1 if it is a ratio; correct it, or remove it'
                   - rule: '!has(self.maxBurst) || self.metric in [''Counters'', ''ErrorRate'', ''LatencyExceedance'',
@@ -520,49 +531,50 @@ spec:
                       ''RejectionRate'']'
                     message: 'confirmBursts: not supported for this metric; remove it'
                   - rule: '!has(self.detectLateHarm) || self.metric in [''Accuracy'', ''BrierScore'',
-                      ''BusinessKPI'', ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''FeatureSkew'',
-                      ''LatencyExceedance'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                      ''BusinessKPI'', ''Cost'', ''Counters'', ''CustomLoss'', ''Detection'', ''ErrorRate'',
+                      ''FeatureSkew'', ''LatencyExceedance'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
                       ''PinballLoss'', ''RejectionRate'', ''TopPrecision'']'
                     message: 'detectLateHarm: not supported for this metric; remove it'
                   - rule: '!has(self.minDays) || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
                       ? (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
                       ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') != ''Absolute'' : self.metric != ''PredictionShift''
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Paired'')'
-                    message: 'minDays: only gates that compare models on labels count days; use minDuration'
-                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''BrierScore'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                      ''PinballLoss'', ''TopPrecision''] && (has(self.comparison) ? self.comparison :
-                      self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
+                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Absolute'' : self.metric !=
+                      ''PredictionShift'' && (has(self.comparison) ? self.comparison : self.metric in
+                      [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'',
                       ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
                       ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      != ''Paired'')) || has(self.labels)'
+                      == ''Paired'')'
+                    message: 'minDays: only gates that compare models on labels count days; use minDuration'
+                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''BrierScore'',
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''TopPrecision''] && (has(self.comparison) ? self.comparison :
+                      self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') != ''Paired'')) || has(self.labels)'
                     message: 'labels: missing; set how long to wait for labels, for example {maturity:
                       24h}'
-                  - rule: self.metric in ['Accuracy', 'BrierScore', 'ClassRecall', 'Cost', 'Detection',
-                      'LabelCoverage', 'LogLoss', 'MeanAbsoluteError', 'MeanSquaredError', 'PinballLoss',
-                      'PredictedTotal', 'Ranking', 'TopPrecision', 'WeightedAccuracy', 'WeightedLoss',
-                      'WeightedRecall'] || !has(self.labels)
+                  - rule: self.metric in ['Accuracy', 'BrierScore', 'ClassRecall', 'Cost', 'CustomLoss',
+                      'Detection', 'LabelCoverage', 'LogLoss', 'MeanAbsoluteError', 'MeanSquaredError',
+                      'PinballLoss', 'PredictedTotal', 'Ranking', 'TopPrecision', 'WeightedAccuracy',
+                      'WeightedLoss', 'WeightedRecall'] || !has(self.labels)
                     message: 'labels: this metric does not use labels; remove it'
                   - rule: '!has(self.labels) || (has(self.comparison) ? self.comparison == ''Paired''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) || !(has(self.labels.default)
-                      || has(self.labels.assumeRandom))'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) ||
+                      !(has(self.labels.default) || has(self.labels.assumeRandom))'
                     message: 'labels: only Paired gates support default and assumeRandom; remove them'
                   - rule: '!has(self.positive) || self.metric in [''ClassRecall'', ''Cost'', ''Detection'']
                       || (self.metric == ''Accuracy'' && !(has(self.comparison) ? self.comparison == ''Paired''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) && (!has(self.by) ||
-                      self.by.size() == 0))'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) &&
+                      (!has(self.by) || self.by.size() == 0))'
                     message: 'positive: only supported for Detection, Cost, ClassRecall, and Accuracy
                       on split traffic without `by`; remove it'
                   - rule: self.metric != 'Cost' || has(self.costs)
@@ -570,6 +582,14 @@ spec:
                       ''20''}'
                   - rule: self.metric == 'Cost' || !has(self.costs)
                     message: 'costs: only supported for Cost; remove it, or change the metric'
+                  - rule: self.metric != 'CustomLoss' || has(self.loss)
+                    message: 'loss: missing; CustomLoss requires it, for example ''abs(prediction - label)'''
+                  - rule: self.metric == 'CustomLoss' || !has(self.loss)
+                    message: 'loss: only supported for CustomLoss; remove it, or change the metric'
+                  - rule: '!has(self.loss) || (self.loss.contains(''label'') && (self.loss.contains(''prediction'')
+                      || self.loss.contains(''probability'')))'
+                    message: 'loss: must be an expression of label, and of prediction or probability;
+                      use one such as ''abs(prediction - label)'''
                   - rule: self.metric != 'BusinessKPI' || has(self.kpi)
                     message: 'kpi: missing; BusinessKPI requires it, for example {name: purchase, maturity:
                       24h}'
@@ -585,31 +605,32 @@ spec:
                   - rule: '!has(self.error) || !has(self.error.highest) || double(self.error.highest)
                       > ((self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) && has(self.margin) ? double(self.margin) : 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) && has(self.margin) ? double(self.margin)
+                      : 0.0)'
                     message: 'error.highest: must be greater than 0, and than a margin in the same unit;
                       raise it, or remove it'
                   - rule: '!(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit ==
                       ''Target'') || (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Relative'''
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Relative'''
                     message: 'error.marginUnit: the margin of a Relative gate is a ratio and has no unit;
                       remove it, or set comparison: Paired'
-                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''BrierScore'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''TopPrecision'']
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') != ''Absolute'')'
+                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''BrierScore'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''TopPrecision''] && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Absolute'')'
                     message: 'by: segments are only supported for Paired and Relative Accuracy, BrierScore,
-                      Cost, Detection, LogLoss, MeanAbsoluteError, MeanSquaredError, PinballLoss and TopPrecision;
-                      remove it'
+                      Cost, CustomLoss, Detection, LogLoss, MeanAbsoluteError, MeanSquaredError, PinballLoss
+                      and TopPrecision; remove it'
                   - rule: self.metric != 'Counters' || has(self.counters)
                     message: 'counters: missing; Counters requires it, for example {bad: failures_total,
                       total: attempts_total}'
@@ -618,18 +639,18 @@ spec:
                       metric'
                   - rule: '!has(self.answer) || (self.metric == ''PredictionShift'' && (has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Relative'')'
+                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
+                      ? ''Paired'' : ''Relative'') == ''Relative'')'
                     message: 'answer: only supported for PredictionShift with comparison Relative; remove
                       it, or change the metric and comparison'
                   - rule: 'self.metric != ''LatencyExceedance'' || (has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      != ''Absolute'' || has(self.threshold)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') != ''Absolute'' || has(self.threshold)'
                     message: 'threshold: missing; set the latency above which an Absolute gate counts
                       a response as slow, for example 250ms'
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)

@@ -786,9 +786,9 @@ spec:
                     type: boolean
                     default: false
                   waitForQuality:
-                    description: '`false` lets the default steps promote a candidate without a verdict
-                      on its prediction quality, for models that get no labels in time. It has no effect
-                      on your own steps.'
+                    description: '`false` lets default steps or an experiment promote a candidate without
+                      a verdict on its prediction quality, for models that get no labels in time. It has
+                      no effect on your own steps.'
                     type: boolean
                   maxWeightBeforeObjectives:
                     description: Maximum weight of a candidate until every Objective is proven safe.
@@ -878,6 +878,7 @@ spec:
                       - PredictedTotal
                       - PinballLoss
                       - TopPrecision
+                      - CustomLoss
                       - WeightedRecall
                       - WeightedAccuracy
                       - WeightedLoss
@@ -980,6 +981,13 @@ spec:
                       - rule: double(self.falsePositive) > 0.0 && double(self.falseNegative) > 0.0
                         message: 'both costs must be greater than 0; use values such as {falsePositive:
                           ''1'', falseNegative: ''20''}'
+                    loss:
+                      description: 'CustomLoss: the loss of one row, which is at least 0 and lower for
+                        a better prediction. It is an expression of `label`, and of `prediction` or the
+                        positive class''s `probability`, such as `abs(prediction - label) > 0.1 * label`.'
+                      type: string
+                      maxLength: 500
+                      minLength: 1
                     kpi:
                       description: 'BusinessKPI: the business metric.'
                       type: object
@@ -1081,12 +1089,12 @@ spec:
                           - Target
                     by:
                       description: 'Paired and Relative Accuracy and MeanAbsoluteError, Detection, Cost,
-                        BrierScore, LogLoss, MeanSquaredError, PinballLoss and TopPrecision: columns whose
-                        segments are also judged separately. Each is a model input, or one of the project''s
-                        `slices` or `protected` columns. The gate is never Safe while one of them cannot
-                        be judged. Default: the candidate''s `slices` and `protected` columns, which delay
-                        Safe until the step''s `maxDuration` at most. `[]` turns segments off. All gates
-                        together can name 10 columns.'
+                        BrierScore, LogLoss, MeanSquaredError, PinballLoss, TopPrecision and CustomLoss:
+                        columns whose segments are judged separately. Each is a model input, or one of
+                        the project''s `slices` or `protected` columns. The gate is never Safe while one
+                        of them cannot be judged. Default: the candidate''s `slices` and `protected` columns,
+                        which delay Safe until the step''s `maxDuration` at most. `[]` turns segments
+                        off. All gates together can name 10 columns.'
                       type: array
                       items:
                         type: string
@@ -1106,7 +1114,7 @@ spec:
                         predictions (0.05). RejectionRate: the share of requests that the candidate rejects
                         in addition to stable''s (0.04). Detection (0.1) and ClassRecall (0.5): the share
                         of stable''s recall that is lost. Ranking: a loss of ROC AUC (0.02). Cost, BrierScore,
-                        LogLoss, MeanSquaredError, PinballLoss and WeightedLoss (0.05), PredictedTotal,
+                        LogLoss, MeanSquaredError, PinballLoss, CustomLoss and WeightedLoss (0.05), PredictedTotal,
                         TopPrecision and WeightedRecall (0.1), and WeightedAccuracy (0.02): a share of
                         stable''s value.'
                       type: string
@@ -1192,108 +1200,111 @@ spec:
                   x-kubernetes-validations:
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' ? self.metric in
-                      [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      ? self.metric in [''Accuracy'', ''BusinessKPI'', ''Counters'', ''ErrorRate'', ''LabelCoverage'',
                       ''LatencyExceedance'', ''MeanAbsoluteError'', ''PredictionShift'', ''RejectionRate'']
                       : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
                       ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Absolute'' ? self.metric in [''Accuracy'', ''Counters'',
-                      ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'', ''MeanAbsoluteError'',
-                      ''SampleRatio''] : self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                      ''PinballLoss'', ''PredictedTotal'', ''PredictionShift'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']'
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
+                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' ? self.metric in
+                      [''Accuracy'', ''Counters'', ''ErrorRate'', ''FeatureDrift'', ''FeatureSkew'', ''LatencyExceedance'',
+                      ''MeanAbsoluteError'', ''SampleRatio''] : self.metric in [''Accuracy'', ''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'',
+                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''PredictionShift'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']'
                     message: 'comparison: not supported for this metric; remove it to use the default,
                       or see the table of metrics in the ModelDeployment documentation'
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')
-                      || self.metric == ''RejectionRate'') || (has(self.margin) ? double(self.margin)
-                      > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate'', ''FeatureSkew''])'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
+                      && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || (has(self.margin)
+                      ? double(self.margin) > 0.0 : self.metric in [''PredictionShift'', ''RejectionRate'',
+                      ''FeatureSkew''])'
                     message: 'margin: missing or 0; set the highest acceptable rate, for example ''0.01'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric
-                      != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) ||
-                      !has(self.margin) || double(self.margin) > 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || !has(self.margin) || double(self.margin) > 1.0'
                     message: 'margin: must be a ratio above 1 for this gate; use a value such as ''1.5'''
                   - rule: '!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute'' && !(self.metric
-                      in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio''])) || ((has(self.comparison)
-                      ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Paired'' && self.metric == ''PredictionShift'')
-                      || self.metric == ''RejectionRate'') || !has(self.margin) || double(self.margin)
-                      < 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Absolute''
+                      && !(self.metric in [''FeatureDrift'', ''MeanAbsoluteError'', ''SampleRatio'']))
+                      || ((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
+                      && self.metric == ''PredictionShift'') || self.metric == ''RejectionRate'') || !has(self.margin)
+                      || double(self.margin) < 1.0'
                     message: 'margin: must be a rate between 0 and 1 for this gate; use a value such as
                       ''0.01'''
                   - rule: '(has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Paired'' || self.metric !=
-                      ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Paired''
+                      || self.metric != ''Accuracy'' || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be an accuracy loss below 1 for a Paired gate; use a value
                       such as ''0.02'''
-                  - rule: '!(self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) ||
-                      !has(self.margin) || double(self.margin) < 1.0'
+                  - rule: '!(self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])
+                      || !has(self.margin) || double(self.margin) < 1.0'
                     message: 'margin: must be a share below 1 for this metric; use a value such as ''0.05'''
                   - rule: '!(self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) || (has(self.margin) && double(self.margin) > 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) || (has(self.margin) && double(self.margin)
+                      > 0.0)'
                     message: 'margin: missing or 0; set the acceptable mean error in the unit of the target
                       column, for example ''2.5'''
                   - rule: '!has(self.tolerance) || ((has(self.comparison) ? self.comparison : self.metric
                       in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric
-                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'',
+                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
+                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
+                      == ''Paired'' ? self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'', ''Cost'',
+                      ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
                       ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
-                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Paired''
-                      ? self.metric in [''Accuracy'', ''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      : (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''BrierScore'',
-                      ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''LatencyExceedance'', ''LogLoss'',
-                      ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''RejectionRate'',
+                      ''WeightedLoss'', ''WeightedRecall''] : (has(self.comparison) ? self.comparison
+                      : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Relative'' && self.metric in [''Accuracy'', ''BrierScore'',
+                      ''Cost'', ''Counters'', ''CustomLoss'', ''Detection'', ''ErrorRate'', ''LatencyExceedance'',
+                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''RejectionRate'',
                       ''TopPrecision''] && (self.metric != ''LatencyExceedance'' || has(self.threshold)))'
                     message: 'tolerance: not supported for this metric and comparison, or for LatencyExceedance
                       without a threshold; remove it'
                   - rule: '!has(self.tolerance) || (has(self.margin) && double(self.tolerance) <= double(self.margin)
                       && (!(((has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative'' && self.metric
-                      != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio'']) ||
-                      double(self.tolerance) >= 1.0))'
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') == ''Relative''
+                      && self.metric != ''RejectionRate'') || self.metric in [''FeatureDrift'', ''SampleRatio''])
+                      || double(self.tolerance) >= 1.0))'
                     message: 'tolerance: requires an explicit margin, must not exceed it, and must be
                       at least 1 if it is a ratio; correct it, or remove it'
                   - rule: '!has(self.maxBurst) || self.metric in [''Counters'', ''ErrorRate'', ''LatencyExceedance'',
@@ -1303,49 +1314,50 @@ spec:
                       ''RejectionRate'']'
                     message: 'confirmBursts: not supported for this metric; remove it'
                   - rule: '!has(self.detectLateHarm) || self.metric in [''Accuracy'', ''BrierScore'',
-                      ''BusinessKPI'', ''Cost'', ''Counters'', ''Detection'', ''ErrorRate'', ''FeatureSkew'',
-                      ''LatencyExceedance'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                      ''BusinessKPI'', ''Cost'', ''Counters'', ''CustomLoss'', ''Detection'', ''ErrorRate'',
+                      ''FeatureSkew'', ''LatencyExceedance'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
                       ''PinballLoss'', ''RejectionRate'', ''TopPrecision'']'
                     message: 'detectLateHarm: not supported for this metric; remove it'
                   - rule: '!has(self.minDays) || (self.metric in [''Accuracy'', ''MeanAbsoluteError'']
                       ? (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
                       ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') != ''Absolute'' : self.metric != ''PredictionShift''
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') == ''Paired'')'
-                    message: 'minDays: only gates that compare models on labels count days; use minDuration'
-                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''BrierScore'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                      ''PinballLoss'', ''TopPrecision''] && (has(self.comparison) ? self.comparison :
-                      self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
+                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Absolute'' : self.metric !=
+                      ''PredictionShift'' && (has(self.comparison) ? self.comparison : self.metric in
+                      [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric
+                      in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'',
                       ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
                       ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      != ''Paired'')) || has(self.labels)'
+                      == ''Paired'')'
+                    message: 'minDays: only gates that compare models on labels count days; use minDuration'
+                  - rule: '!(self.metric == ''LabelCoverage'' || (self.metric in [''Accuracy'', ''BrierScore'',
+                      ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''TopPrecision''] && (has(self.comparison) ? self.comparison :
+                      self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') != ''Paired'')) || has(self.labels)'
                     message: 'labels: missing; set how long to wait for labels, for example {maturity:
                       24h}'
-                  - rule: self.metric in ['Accuracy', 'BrierScore', 'ClassRecall', 'Cost', 'Detection',
-                      'LabelCoverage', 'LogLoss', 'MeanAbsoluteError', 'MeanSquaredError', 'PinballLoss',
-                      'PredictedTotal', 'Ranking', 'TopPrecision', 'WeightedAccuracy', 'WeightedLoss',
-                      'WeightedRecall'] || !has(self.labels)
+                  - rule: self.metric in ['Accuracy', 'BrierScore', 'ClassRecall', 'Cost', 'CustomLoss',
+                      'Detection', 'LabelCoverage', 'LogLoss', 'MeanAbsoluteError', 'MeanSquaredError',
+                      'PinballLoss', 'PredictedTotal', 'Ranking', 'TopPrecision', 'WeightedAccuracy',
+                      'WeightedLoss', 'WeightedRecall'] || !has(self.labels)
                     message: 'labels: this metric does not use labels; remove it'
                   - rule: '!has(self.labels) || (has(self.comparison) ? self.comparison == ''Paired''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) || !(has(self.labels.default)
-                      || has(self.labels.assumeRandom))'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) ||
+                      !(has(self.labels.default) || has(self.labels.assumeRandom))'
                     message: 'labels: only Paired gates support default and assumeRandom; remove them'
                   - rule: '!has(self.positive) || self.metric in [''ClassRecall'', ''Cost'', ''Detection'']
                       || (self.metric == ''Accuracy'' && !(has(self.comparison) ? self.comparison == ''Paired''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) && (!has(self.by) ||
-                      self.by.size() == 0))'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) &&
+                      (!has(self.by) || self.by.size() == 0))'
                     message: 'positive: only supported for Detection, Cost, ClassRecall, and Accuracy
                       on split traffic without `by`; remove it'
                   - rule: self.metric != 'Cost' || has(self.costs)
@@ -1353,6 +1365,14 @@ spec:
                       ''20''}'
                   - rule: self.metric == 'Cost' || !has(self.costs)
                     message: 'costs: only supported for Cost; remove it, or change the metric'
+                  - rule: self.metric != 'CustomLoss' || has(self.loss)
+                    message: 'loss: missing; CustomLoss requires it, for example ''abs(prediction - label)'''
+                  - rule: self.metric == 'CustomLoss' || !has(self.loss)
+                    message: 'loss: only supported for CustomLoss; remove it, or change the metric'
+                  - rule: '!has(self.loss) || (self.loss.contains(''label'') && (self.loss.contains(''prediction'')
+                      || self.loss.contains(''probability'')))'
+                    message: 'loss: must be an expression of label, and of prediction or probability;
+                      use one such as ''abs(prediction - label)'''
                   - rule: self.metric != 'BusinessKPI' || has(self.kpi)
                     message: 'kpi: missing; BusinessKPI requires it, for example {name: purchase, maturity:
                       24h}'
@@ -1368,31 +1388,32 @@ spec:
                   - rule: '!has(self.error) || !has(self.error.highest) || double(self.error.highest)
                       > ((self.metric == ''MeanAbsoluteError'' && ((has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      == ''Absolute'' || (has(self.error) && has(self.error.marginUnit) && self.error.marginUnit
-                      == ''Target''))) && has(self.margin) ? double(self.margin) : 0.0)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') == ''Absolute'' || (has(self.error) && has(self.error.marginUnit)
+                      && self.error.marginUnit == ''Target''))) && has(self.margin) ? double(self.margin)
+                      : 0.0)'
                     message: 'error.highest: must be greater than 0, and than a margin in the same unit;
                       raise it, or remove it'
                   - rule: '!(has(self.error) && has(self.error.marginUnit) && self.error.marginUnit ==
                       ''Target'') || (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
                       ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
-                      ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
-                      ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
-                      ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Relative'''
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Relative'''
                     message: 'error.marginUnit: the margin of a Relative gate is a ratio and has no unit;
                       remove it, or set comparison: Paired'
-                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''BrierScore'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'', ''TopPrecision'']
-                      && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'',
-                      ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'',
-                      ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
-                      ? ''Paired'' : ''Relative'') != ''Absolute'')'
+                  - rule: '!has(self.by) || (self.metric in [''Accuracy'', ''BrierScore'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'', ''PinballLoss'',
+                      ''TopPrecision''] && (has(self.comparison) ? self.comparison : self.metric in [''FeatureDrift'',
+                      ''FeatureSkew'', ''SampleRatio''] ? ''Absolute'' : self.metric in [''BrierScore'',
+                      ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
+                      ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
+                      ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'') != ''Absolute'')'
                     message: 'by: segments are only supported for Paired and Relative Accuracy, BrierScore,
-                      Cost, Detection, LogLoss, MeanAbsoluteError, MeanSquaredError, PinballLoss and TopPrecision;
-                      remove it'
+                      Cost, CustomLoss, Detection, LogLoss, MeanAbsoluteError, MeanSquaredError, PinballLoss
+                      and TopPrecision; remove it'
                   - rule: self.metric != 'Counters' || has(self.counters)
                     message: 'counters: missing; Counters requires it, for example {bad: failures_total,
                       total: attempts_total}'
@@ -1401,18 +1422,18 @@ spec:
                       metric'
                   - rule: '!has(self.answer) || (self.metric == ''PredictionShift'' && (has(self.comparison)
                       ? self.comparison : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio'']
-                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
-                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
-                      ''Paired'' : ''Relative'') == ''Relative'')'
+                      ? ''Absolute'' : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                      ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                      ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']
+                      ? ''Paired'' : ''Relative'') == ''Relative'')'
                     message: 'answer: only supported for PredictionShift with comparison Relative; remove
                       it, or change the metric and comparison'
                   - rule: 'self.metric != ''LatencyExceedance'' || (has(self.comparison) ? self.comparison
                       : self.metric in [''FeatureDrift'', ''FeatureSkew'', ''SampleRatio''] ? ''Absolute''
-                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
-                      ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                      ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ? ''Paired'' : ''Relative'')
-                      != ''Absolute'' || has(self.threshold)'
+                      : self.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'',
+                      ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'',
+                      ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''] ?
+                      ''Paired'' : ''Relative'') != ''Absolute'' || has(self.threshold)'
                     message: 'threshold: missing; set the latency above which an Absolute gate counts
                       a response as slow, for example 250ms'
                   - rule: self.metric == 'LatencyExceedance' || !has(self.threshold)
@@ -2476,20 +2497,20 @@ spec:
                 has(s.analysis)))
               message: a recommendation needs a verdict; add an analysis step, or remove all steps
             - rule: self.backend.type != 'External' || (self.gates.all(g, g.metric in ['Accuracy', 'BrierScore',
-                'BusinessKPI', 'ClassRecall', 'Cost', 'Detection', 'LabelCoverage', 'LogLoss', 'MeanAbsoluteError',
-                'MeanSquaredError', 'PinballLoss', 'PredictedTotal', 'Ranking', 'TopPrecision', 'WeightedAccuracy',
-                'WeightedLoss', 'WeightedRecall', 'ErrorRate', 'PredictionShift'] && (!has(g.by) || g.by.size()
-                == 0)))
+                'BusinessKPI', 'ClassRecall', 'Cost', 'CustomLoss', 'Detection', 'LabelCoverage', 'LogLoss',
+                'MeanAbsoluteError', 'MeanSquaredError', 'PinballLoss', 'PredictedTotal', 'Ranking', 'TopPrecision',
+                'WeightedAccuracy', 'WeightedLoss', 'WeightedRecall', 'ErrorRate', 'PredictionShift']
+                && (!has(g.by) || g.by.size() == 0)))
               message: logs have no inputs, latencies or request counts; remove `by`, and use only ErrorRate
                 and gates on predictions, labels or events
             - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Shadow'' || self.gates.all(g,
                 !(g.metric in [''Accuracy'', ''BrierScore'', ''BusinessKPI'', ''ClassRecall'', ''Cost'',
-                ''Detection'', ''LabelCoverage'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
-                ''WeightedLoss'', ''WeightedRecall'']) || (has(g.comparison) ? g.comparison == ''Paired''
-                : g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'',
+                ''CustomLoss'', ''Detection'', ''LabelCoverage'', ''LogLoss'', ''MeanAbsoluteError'',
                 ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])))'
+                ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']) || (has(g.comparison) ? g.comparison
+                == ''Paired'' : g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])))'
               message: 'a Shadow compares both versions on the same requests; set comparison: Paired,
                 or use a Canary if each request reaches one version'
             - rule: self.backend.type != 'External' || (self.strategy.type != 'Canary' || (has(self.backend.randomAssignment)
@@ -2499,16 +2520,16 @@ spec:
             - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Canary'' || self.gates.all(g,
                 g.metric == ''ErrorRate'' ? has(g.comparison) && g.comparison == ''Absolute'' : g.metric
                 != ''PredictionShift'' && !(has(g.comparison) ? g.comparison == ''Paired'' : g.metric
-                in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'',
-                ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'',
-                ''WeightedLoss'', ''WeightedRecall''])))'
+                in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'',
+                ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
+                ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])))'
               message: with External, Paired gates, PredictionShift and Relative ErrorRate need both versions
                 on each request; remove them, or use a Shadow
             - rule: 'self.backend.type != ''External'' || (self.strategy.type != ''Canary'' || self.strategy.steps.size()
                 == 0 || self.gateTemplates.size() > 0 || self.gates.exists(g, g.metric in [''Accuracy'',
-                ''BrierScore'', ''Cost'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'', ''MeanSquaredError'',
-                ''PinballLoss'', ''TopPrecision''] && (has(g.role) ? g.role : g.metric == ''FeatureDrift''
-                ? ''Observe'' : ''Guardrail'') != ''Observe''))'
+                ''BrierScore'', ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanAbsoluteError'',
+                ''MeanSquaredError'', ''PinballLoss'', ''TopPrecision''] && (has(g.role) ? g.role : g.metric
+                == ''FeatureDrift'' ? ''Observe'' : ''Guardrail'') != ''Observe''))'
               message: an External Canary has no built-in quality guardrail; add an Accuracy or MeanAbsoluteError
                 gate, or remove all steps
             - rule: '!(has(self.model.url) || has(self.model.image)) || ((has(self.model.objective) &&
@@ -2596,11 +2617,11 @@ spec:
               message: 'gates: the primary gate of an ABTest must be its only Objective; set role: Objective
                 on it, and Guardrail or Observe on the others'
             - rule: 'self.backend.type == ''External'' || !self.gates.exists(g, (has(g.comparison) ? g.comparison
-                == ''Paired'' : g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''Detection'',
-                ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'', ''Ranking'', ''TopPrecision'',
-                ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall''])) || (self.strategy.steps.size()
-                == 0 && self.strategy.type in [''Shadow'', ''BlueGreen'']) || self.strategy.steps.exists(s,
-                has(s.mirror) && s.mirror.percent > 0)'
+                == ''Paired'' : g.metric in [''BrierScore'', ''ClassRecall'', ''Cost'', ''CustomLoss'',
+                ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
+                ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']))
+                || (self.strategy.steps.size() == 0 && self.strategy.type in [''Shadow'', ''BlueGreen''])
+                || self.strategy.steps.exists(s, has(s.mirror) && s.mirror.percent > 0)'
               message: 'gates: a Paired gate compares both revisions on the same requests, so it requires
                 a mirror step; add mirror: {percent: 100}'
               messageExpression: '"gates: a Paired gate compares both revisions on the same requests,
@@ -2608,8 +2629,9 @@ spec:
                 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26,
                 27, 28, 29, 30, 31].filter(i, i < self.gates.size() && (has(self.gates[i].comparison)
                 ? self.gates[i].comparison == ''Paired'' : self.gates[i].metric in [''BrierScore'', ''ClassRecall'',
-                ''Cost'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'', ''PredictedTotal'',
-                ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'', ''WeightedRecall'']))[0]].name'
+                ''Cost'', ''CustomLoss'', ''Detection'', ''LogLoss'', ''MeanSquaredError'', ''PinballLoss'',
+                ''PredictedTotal'', ''Ranking'', ''TopPrecision'', ''WeightedAccuracy'', ''WeightedLoss'',
+                ''WeightedRecall'']))[0]].name'
             - rule: '!self.gates.exists(g, g.metric == ''SampleRatio'') || has(self.strategy.experiment)
                 || (self.strategy.steps.size() == 0 && self.strategy.type == ''Canary'') || self.strategy.steps.exists(s,
                 has(s.setWeight))'
@@ -4895,11 +4917,11 @@ spec:
                     warningCode:
                       description: 'An assumption that the counts contradict, which `message` explains:
                         `BurstsAboveLimit`, `BurstsWeakenSafety`, `LateHarm`, `HarmSuspected`, `HarmInOneSource`,
-                        `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvertedLabels`,
-                        `ProvisionalLabels` or `ImmatureLabels`. Labels that do not pair give `DifferentRequestIds`,
-                        `UnmatchedLabels`, `NoShadowPredictions`, `UnmirroredLabels` or `EarlierLabels`.
-                        `NoCommonPeriod` means that the counts of the two revisions could not be compared
-                        so far.'
+                        `OneOutcome`, `SelectiveLabels`, `UnevenDelays`, `SilentFeed`, `NoWeights`, `InvalidLoss`,
+                        `InvertedLabels`, `ProvisionalLabels`, `ImmatureLabels` or `ClippedLoss`. Labels
+                        that do not pair give `DifferentRequestIds`, `UnmatchedLabels`, `NoShadowPredictions`,
+                        `UnmirroredLabels` or `EarlierLabels`. `NoCommonPeriod` means that the counts
+                        of the two revisions could not be compared so far.'
                       type: string
                       maxLength: 128
                     concern:
@@ -4907,8 +4929,8 @@ spec:
                         `Harm` with `onHarm: Pause`, `FlagsMoved`, `TotalMoved`, `Outliers`, `LargeErrors`,
                         `CumulativeLoss`, `NoAnchor`, `PeriodLoss`, `RecentLoss`, `Untrusted`, `ConstantStable`,
                         `StableAtChance`, `UnrelatedLabels`, `OtherUnit`, `PlaceholderLabel`, `UnlabelledDays`,
-                        `CommonClass`, `RepeatedRows`, `Unweighted`, `SharedFailures`, `Withdrawn` or
-                        `Suspected`.'
+                        `CommonClass`, `RepeatedRows`, `Unweighted`, `LossNotJudged`, `SharedFailures`,
+                        `Withdrawn` or `Suspected`.'
                       type: string
                       maxLength: 128
                     segments:
@@ -5559,6 +5581,28 @@ spec:
                               maxLength: 253
                               pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$
                 maxItems: 50
+              explanations:
+                description: Why labels rolled back or paused the latest attempts, newest last.
+                type: array
+                items:
+                  description: Where the candidate of an attempt was worse. It identifies no row and no
+                    person.
+                  type: object
+                  properties:
+                    attempt:
+                      description: Number of the attempt.
+                      type: integer
+                      minimum: 0
+                    summary:
+                      description: The conclusion in one sentence.
+                      type: string
+                      maxLength: 4096
+                    details:
+                      description: The segments with their figures, as JSON. `sluice rollout explain`
+                        shows them.
+                      type: string
+                      maxLength: 1000000
+                maxItems: 5
               registry:
                 description: 'Registry models: the alias''s version, and which outcomes were written back.'
                 type: object
