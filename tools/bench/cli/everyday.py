@@ -66,6 +66,8 @@ class Case:
     script: str
     limit: float
     """The target for the ratio of their CPU times."""
+    is_repeated: bool = False
+    """Whether a second call is measured. Each version of the code has its own cached steps."""
 
 
 def measure(command: Sequence[object], variables: Mapping[str, str]) -> tuple[float, float]:
@@ -126,7 +128,7 @@ CASES = {
     "rollout-init": Case(deploy, "rollout init churn -f other.yaml", PANDAS, 1.5),
     "gc": Case(deploy, "gc", PANDAS, 1.5),
     "erase": Case(deploy, "erase someone --yes", PANDAS, 1.5),
-    "train-again": Case(deploy, "train", TRAIN, 0.5),
+    "train-again": Case(draft, "train", TRAIN, 0.5, is_repeated=True),
     "rehearse": Case(deploy, "rehearse -f churn.yaml --jobs 1", PANDAS, 50),
     "predict": Case(deploy, "predict churn new.csv -o out.csv", PREDICT, 1),
     "init-wide": Case(write_wide_table, INIT, DESCRIBE, 2),
@@ -153,6 +155,8 @@ def run_case(case: Case, folder: Path, runs: int, before: Path | None) -> dict[s
     for name in [*programs] * runs:
         shutil.rmtree(work)
         os.chdir(shutil.copytree(prepared, work, symlinks=True))
+        if case.is_repeated and name != "script":
+            measure(*programs[name])
         costs[name].append(measure(*programs[name]))
     return {name: [*map(median, zip(*some, strict=True))] for name, some in costs.items()}
 
