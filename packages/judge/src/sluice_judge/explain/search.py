@@ -35,6 +35,8 @@ _MIN_INCREASE, _MIN_LOSS_SHARE = 0.1, 0.05
 _KEPT_SHARE, _GROSS_INCREASE = 0.7, 0.75
 """Two equal models always trade some rows. If gains elsewhere leave less than the first share of a
 segment's loss, the segment must lose the second share of stable's loss."""
+_CLASS_SHARE: Final = 0.85
+"""A class with this share of the extra loss is a finding, however large it is."""
 _MIN_UNITS: Final = 10
 """With fewer days or groups, a finding applies only to those in the table."""
 _EVEN_SCORE: Final = 5.0
@@ -177,6 +179,16 @@ class _Test:
             and min(self.score(inside, rest), self.score(inside, rest[:0])) >= _CONFIRMED_SCORE
         )
 
+    def is_material(self, inside: Places, rows: Places, *, is_class: bool) -> bool:
+        """Return whether a confirmed segment is more than the usual difference of two models.
+
+        Any damage to a classifier costs its smaller class more, so a class must stand out further.
+        """
+        own, net = self.extra[inside].sum(), self.extra[rows].sum()
+        is_gross = self._cap * own > _GROSS_INCREASE * self.stable[inside].sum()
+        least = min(_CONCENTRATION * len(inside) / len(rows), _CLASS_SHARE) if is_class else 0.0
+        return bool((is_gross or net >= _KEPT_SHARE * own) and own >= least * net)
+
     def score(self, inside: Places, rest: Places) -> float:
         """Return the normal score of the concentration, in the weakest of rows, days and groups.
 
@@ -218,20 +230,24 @@ def _search(columns: Sequence[BinnedColumn], test: _Test) -> Iterator[tuple[Segm
             return
         left = np.flatnonzero(is_left)
         inside = left[match(segment, left)]
-        is_left[inside] = False
-        yield segment, inside
+        is_class = segment[0].column.is_label
+        if test.is_material(inside, left, is_class=is_class):
+            is_left[inside] = False
+            yield segment, inside
+        elif is_class:
+            columns = [one for one in columns if not one.is_label]
+        else:
+            return
 
 
 def _describe_all(rows: LossRows, found: Sequence[tuple[Segment, Places]]) -> tuple[Finding, ...]:
     extra = rows.compute_extra()
     sums = [max(float(extra[inside].sum()), 0.0) for _, inside in found]
-    net = float(extra.sum())
-    total = max(net, sum(sums))
+    total = max(float(extra.sum()), sum(sums))
     findings = (
         _describe(rows, segment, inside, extra[inside], own / total)
         for (segment, inside), own in zip(found, sums, strict=True)
         if own > _MIN_LOSS_SHARE * total
-        and (net >= _KEPT_SHARE * own or own > rows.losses[0, inside].sum() * _GROSS_INCREASE)
         and (rows.is_candidate is None or 0 < rows.is_candidate[inside].mean() < 1)
     )
     return tuple(sorted(findings, key=lambda one: -one.loss_share))
