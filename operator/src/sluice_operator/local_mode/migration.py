@@ -1,8 +1,9 @@
-"""Migrates a version 0.1 state directory to objects, so that rollouts resume where they were.
+"""Migrates the state directory of an earlier version, so that rollouts resume where they were.
 
 Version 0.1 used `deployments/NAME.yaml` (and `NAME.delete`), `templates/KIND/NAME.yaml`,
 `actions/ID.json`, `status/NAME.json`, `view/NAME.json` and `runs/NAME/ATTEMPT.jsonl`. The records
 in `runs/` are read in place. Everything else is moved to `earlier/` once the objects exist.
+Later versions kept the pin of each revision in `digests/REVISION` instead of in the status.
 """
 
 import json
@@ -15,7 +16,7 @@ from pathlib import Path
 from sluice_core.api.load import load, load_documents
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
-from sluice_core.types import Observation, ServingStatus
+from sluice_core.types import Observation, ServingStatus, parse_pins
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, Object
@@ -24,13 +25,15 @@ from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.controller.recorder import rollout_run_object
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.status import StatusView
-from sluice_operator.local_mode.home import NAMESPACE, Home, needs_migration
+from sluice_operator.local_mode.home import DIGESTS, NAMESPACE, Home, needs_migration
 from sluice_operator.rollout.replay import status_from_json
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.status import Status
 
 MOVED = ("templates", "actions", "status", "view", "deployments")
 """The directories to move. The presence of the last one indicates that migration is needed."""
+
+_ROLES = ("stable", "candidate", "previous", "standby", "undoTarget", "earlierUndoTarget")
 
 _log = logging.getLogger(__name__)
 
@@ -42,8 +45,29 @@ def migrate(home: Home) -> None:
         SpecError: A file is corrupt. The message names it, and nothing was moved.
         OSError: A file cannot be read or written.
     """
-    if not needs_migration(home.root):
-        return
+    if needs_migration(home.root):
+        _migrate_files(home)
+    if (folder := home.root / DIGESTS).is_dir():
+        for body in home.objects.list(MODEL_DEPLOYMENT, NAMESPACE):
+            _migrate_pins(home, body, folder)
+        (home.root / "earlier").mkdir(exist_ok=True)
+        folder.rename(_free_path(home.root / "earlier" / DIGESTS))
+
+
+def _migrate_pins(home: Home, body: Object, folder: Path) -> None:
+    status = body.get("status") or {}
+    identities = status.get("identities", [])
+    used = {one.get("revision", {}).get("name", "") for one in status.get("history", ())}
+    used.update(one["name"] for role in _ROLES if (one := status.get(role)))
+    files = filter(Path.is_file, (folder / one for one in used - parse_pins(identities).keys()))
+    pins = parse_pins(f"{one.name}={one.read_text(errors='replace')}" for one in files)
+    if pins and "stable" in status:  # a deployment that is created again takes any package
+        identities = sorted([*identities, *(f"{name}={pin}#" for name, pin in pins.items())])
+        changed = {**body, "status": {**status, "identities": identities}}
+        home.objects.replace_status(MODEL_DEPLOYMENT, changed)
+
+
+def _migrate_files(home: Home) -> None:
     templates = (load_documents(path).templates for path in home.root.glob("templates/*/*.yaml"))
     for template in chain.from_iterable(templates):
         home.save_template(template)

@@ -9,6 +9,7 @@ from sluice_components.predict.model import choose_stable
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_operator.local_mode.home import DIGESTS, REJECTED, Home
+from sluice_operator.local_mode.migration import migrate
 from sluice_operator.local_mode.rejected_packages import RejectedPackages
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
@@ -158,6 +159,19 @@ def test_an_upgrade_keeps_the_stored_pin_or_else_the_package_that_it_finds(
     if record == "missing":
         shutil.rmtree(earlier.home.root / DIGESTS)
     world = PackageWorld(stored={uri("v1"): packages[1]}, now=earlier.now)
+    migrate(earlier.home)
+    assert not (earlier.home.root / DIGESTS).exists()
     laptop = SimulatedLaptop(home=earlier.home, world=world).run(6)
     assert bool(world.loaded) == (record != "intact")
     assert loads(laptop, "v1", packages[0]) == (record == "intact")
+
+
+def test_a_rollout_whose_pin_was_migrated_continues_and_replays(tmp_path, packages):
+    laptop = SimulatedLaptop.at(tmp_path / "home").wants("v1").until(Phase.HEALTHY)
+    laptop.wants("v2").until(Phase.PROGRESSING)
+    store_pin(laptop, read_manifest(packages[0]).digest.encode())
+    migrate(laptop.home)
+    laptop.restart()
+    status = laptop.until(Phase.HEALTHY).run(1).status
+    assert status.routing.pins[revision_name("v1")] == read_manifest(packages[0]).digest
+    assert {one.equal for one in laptop.home.replay(NAME, 2)} == {True}
