@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
@@ -24,8 +24,21 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 if TYPE_CHECKING:
     from sluice_components.draft.forecast import Forecast
+    from sluice_components.draft.own_inputs import OwnInputs
 
-    from sluice.services.training.script import Script
+
+class Script(Protocol):
+    """A training function that replaces the estimator of a draft."""
+
+    @property
+    def inputs(self) -> "OwnInputs":
+        """What its code shows about the columns."""
+
+    def insert(self, text: str) -> str:
+        """Return a project file with the function as its estimator."""
+
+    def save(self, project: Path) -> list[str]:
+        """Write its files next to a project file, and return notes."""
 
 
 def require_name(name: str) -> None:
@@ -82,7 +95,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     time: str | None = None,
     series: Sequence[str] = (),
     horizon: str | None = None,
-    script: "Script | None" = None,
+    script: Script | None = None,
 ) -> list[str]:
     """Write a project file inferred from a table, and return the findings.
 
