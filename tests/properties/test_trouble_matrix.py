@@ -45,6 +45,7 @@ CALLERS = {
     "sluice_streams/scoring/messages.py": "stream",
     "sluice_streams/scoring/recorder.py": "stream",
     "sluice_monitor/revision_reader.py": "monitor",
+    "sluice_monitor/diagnosis_reader.py": "monitor",
 }
 NO_PATH = re.compile(
     r"sluice_judge/|sluice_ledger/(?!server/logs)"  # the intake itself
