@@ -163,3 +163,11 @@ def test_amounts_in_another_unit_are_found_despite_a_copy_of_the_error():
         'region = "west"',
         "mean squared error",
     )
+
+
+def test_large_table_is_sampled_without_the_option(monkeypatch):
+    monkeypatch.setattr("sluice.services.compare.explanation._SAMPLE_ROWS", 2000)
+    rows = build_rows(lambda rows: rows["y"] == "c")
+    why = sluice.compare(rows, **ROLES).why
+    assert (why.rows, why.notes[-1]) == (2000, "These figures are from one in 3 rows.")
+    assert rows.iloc[[*why.findings[0].examples]].eval("old == y == 'c' != new").all()

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 from rich.console import Console
 from rich.text import Text
+from sluice.services.messages.explanation import Explanation, Finding, format_share
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
-from sluice_judge.explain.result import Explanation, Finding, format_share
 
 from sluice_cli.output import align_columns, console, get_width
 

@@ -29,6 +29,8 @@ from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.sources import is_source, parse_format, read_inputs
 
 _MODELS: Final = ("stable", "candidate")
+_SAMPLE_ROWS: Final = 100_000
+"""An explanation that was not requested must not slow down a large comparison."""
 _HINT: Final = "To search the table's other columns too, use --explain, or explain=True in Python."
 
 
@@ -49,15 +51,18 @@ def explain_comparison(
     gate = build_main_gate(objective, found.gates[at].margin)
     gate = gate.model_copy(update={"metric": Metric(metric)})
     columns = _read_inputs(data, options, len(table.labels)) if options.explain else {}
+    step = 1 if options.explain else -(-len(table.labels) // _SAMPLE_ROWS)
+    sample = table if step == 1 else table.select(np.arange(len(table.labels)) % step == 0)
     inputs = ((name, _to_values(replace(one))) for name, one in columns.items())
-    why = explain_table(table, metric, build_gate_query(gate, objective), inputs)
+    why = explain_table(sample, metric, build_gate_query(gate, objective), inputs)
     if not (options.explain or why.findings or why.is_even):
         return None
+    moved = (replace(one, examples=tuple(step * at for at in one.examples)) for one in why.findings)
     findings = tuple(
-        replace(one, example_rows=tuple(_list_examples(one, table, columns)))
-        for one in why.findings
+        replace(one, example_rows=tuple(_list_examples(one, table, columns))) for one in moved
     )
     notes = (_HINT,) if is_source(data) and not options.explain else why.notes
+    notes += (f"These figures are from one in {step:,} rows.",) * (step > 1)
     return replace(why, findings=findings, notes=notes)
 
 
