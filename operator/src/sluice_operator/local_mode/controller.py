@@ -7,7 +7,6 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import closing, nullcontext
-from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 
@@ -22,7 +21,6 @@ from sluice_kube.resources import (
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
     ROLLOUT_ACTION,
-    Object,
     name_of,
     namespace_of,
 )
@@ -48,8 +46,7 @@ from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.folder_watch import FolderWatch
 from sluice_operator.local_mode.gateway_sync import GatewaySync
-from sluice_operator.local_mode.home import DIGESTS, NAMESPACE, Home
-from sluice_operator.local_mode.package_digests import StoredPinsEngine
+from sluice_operator.local_mode.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.interfaces import Clients
@@ -148,9 +145,7 @@ class Controller:
             store=store,
             pending_actions=pending_actions,
             clients=lambda body, spec: (
-                logs.open(body, spec, self._logs, clients.clock)
-                if spec.is_external
-                else _add_stored_pins(clients, home, body)
+                logs.open(body, spec, self._logs, clients.clock) if spec.is_external else clients
             ),
             clock=clients.clock,
             last_heartbeat=self._last_heartbeat(),
@@ -318,12 +313,6 @@ class Controller:
                 ) from error
         level = logging.WARNING if event.warning else logging.INFO
         _log.log(level, "%s %s: %s", status.deployment, event.reason, event.message)
-
-
-def _add_stored_pins(clients: Clients, home: Home, body: Object) -> Clients:
-    folder, status = home.root / DIGESTS, body.get("status") or {}
-    engine = StoredPinsEngine(engine=clients.serving, folder=folder, status=status)
-    return replace(clients, serving=engine) if folder.is_dir() else clients
 
 
 def _read_ledger_state(home: Home) -> LedgerState:

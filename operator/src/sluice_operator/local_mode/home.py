@@ -57,7 +57,7 @@ PENDING_AUDIT = "audit-pending"
 REJECTED = "rejected"
 """The folder with the packages that each deployment has rolled back; see `rejected_packages`."""
 DIGESTS = "digests"
-"""The folder in which earlier releases kept each revision's digest; see `package_digests`."""
+"""The folder in which earlier releases kept each revision's digest; see `migration`."""
 RETENTION = "retention-days"
 """The file with the ledger's retention period. Without it, predictions are never deleted."""
 MAX_RETENTION_DAYS = 3650
