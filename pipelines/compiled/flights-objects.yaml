@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-9d474117fa90
+  name: train-flights-late-6fe0e95f2ad6
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-9d474117fa90
+  displayName: train-flights-late-6fe0e95f2ad6
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1164,12 +1164,14 @@ spec:
               ] = dict(raw.metadata.get(\"versions\", {}))\n    origin[\"spellings\"] = raw.metadata.get(\"\
               spellings\", \"\")\n    if \"privacy\" in raw.metadata:\n        origin[\"privacy\"] = dict(raw.metadata[\"\
               privacy\"])\n    if quarantine is not None:\n        counts = read_metadata(quarantine)\n\
-              \        origin |= {\n            \"source_rows\": int(counts[\"rows\"]),\n            \"\
-              quarantined\": {name: int(n) for name, n in counts[\"reasons\"].items()},\n            \"\
-              quarantined_rows\": int(counts[\"quarantined\"]),\n        }\n    facts = read_metadata(model)\n\
-              \    warnings, chosen = facts[\"warnings\"], facts.get(\"estimator\")\n    tuned = facts.get(\"\
-              threshold\")\n    package.metadata.update(package_plain(paths, project, origin, warnings,\
-              \ chosen, tuned=tuned))\n    return str(package.metadata[\"digest\"])\n\n"
+              \        read = int(raw.metadata.get(\"rows\", counts[\"rows\"]))\n        origin |= {\n\
+              \            \"source_rows\": read,\n            \"filtered_rows\": read - int(counts[\"\
+              rows\"]),\n            \"quarantined\": {name: int(n) for name, n in counts[\"reasons\"\
+              ].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"]),\n        }\n\
+              \    facts = read_metadata(model)\n    warnings, chosen = facts[\"warnings\"], facts.get(\"\
+              estimator\")\n    tuned = facts.get(\"threshold\")\n    package.metadata.update(package_plain(paths,\
+              \ project, origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"digest\"\
+              ])\n\n"
             env:
             - name: HOME
               value: /tmp
@@ -1581,6 +1583,8 @@ spec:
                   envVar: SLUICE_LEDGER_URL
                 - configMapKey: SLUICE_LEDGER_NAMESPACE
                   envVar: SLUICE_LEDGER_NAMESPACE
+                - configMapKey: SLUICE_PUBLISHER_URL
+                  envVar: SLUICE_PUBLISHER_URL
                 optional: true
               emptyDirMounts:
               - mountPath: /tmp

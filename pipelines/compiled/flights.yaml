@@ -1174,13 +1174,14 @@ deploymentSpec:
           \   origin[\"spellings\"] = raw.metadata.get(\"spellings\", \"\")\n    if\
           \ \"privacy\" in raw.metadata:\n        origin[\"privacy\"] = dict(raw.metadata[\"\
           privacy\"])\n    if quarantine is not None:\n        counts = read_metadata(quarantine)\n\
-          \        origin |= {\n            \"source_rows\": int(counts[\"rows\"]),\n\
-          \            \"quarantined\": {name: int(n) for name, n in counts[\"reasons\"\
-          ].items()},\n            \"quarantined_rows\": int(counts[\"quarantined\"\
-          ]),\n        }\n    facts = read_metadata(model)\n    warnings, chosen =\
-          \ facts[\"warnings\"], facts.get(\"estimator\")\n    tuned = facts.get(\"\
-          threshold\")\n    package.metadata.update(package_plain(paths, project,\
-          \ origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"\
+          \        read = int(raw.metadata.get(\"rows\", counts[\"rows\"]))\n    \
+          \    origin |= {\n            \"source_rows\": read,\n            \"filtered_rows\"\
+          : read - int(counts[\"rows\"]),\n            \"quarantined\": {name: int(n)\
+          \ for name, n in counts[\"reasons\"].items()},\n            \"quarantined_rows\"\
+          : int(counts[\"quarantined\"]),\n        }\n    facts = read_metadata(model)\n\
+          \    warnings, chosen = facts[\"warnings\"], facts.get(\"estimator\")\n\
+          \    tuned = facts.get(\"threshold\")\n    package.metadata.update(package_plain(paths,\
+          \ project, origin, warnings, chosen, tuned=tuned))\n    return str(package.metadata[\"\
           digest\"])\n\n"
         env:
         - name: HOME
@@ -1601,6 +1602,8 @@ platforms:
               envVar: SLUICE_LEDGER_URL
             - configMapKey: SLUICE_LEDGER_NAMESPACE
               envVar: SLUICE_LEDGER_NAMESPACE
+            - configMapKey: SLUICE_PUBLISHER_URL
+              envVar: SLUICE_PUBLISHER_URL
             optional: true
           emptyDirMounts:
           - mountPath: /tmp

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Annotated, Any, Final, Literal, Self
 
-from pydantic import AfterValidator, Field, field_validator, model_validator
+from pydantic import AfterValidator, ConfigDict, Field, field_validator, model_validator
 from sluice_base.errors import InvalidValueError
 
 from sluice_components.problem import KeyPath
@@ -28,7 +28,9 @@ def _require_pin(value: str) -> str:
 
 
 class OwnCode(Section):
-    """A function in the project's folder."""
+    """A function in the project's folder. Without other keys, its name is enough."""
+
+    model_config = ConfigDict(json_schema_extra={"type": ["object", "string"]})
 
     function: str
     """Module and function, such as `steps.drop_returns` or `shop.cleaning.drop_returns`."""

@@ -21,6 +21,7 @@ SNIPPETS: Final = {
         "#views: [{{name: support, source: {{path: raw/tickets.csv}}, key: [plan], time: opened_at,"
         ' aggregates: [{{name: tickets_7d, count: "*", over: 7d}}]}}]'
     ),
+    "steps": "#steps: []  # such as [{{function: cleaning.drop_test_accounts}}]",
     "schema": """\
 schema:
 - {{name: signed_up, type: timestamp}}
