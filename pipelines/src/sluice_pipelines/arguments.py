@@ -4,7 +4,7 @@ import json
 from dataclasses import asdict
 from typing import Any, NamedTuple
 
-from sluice_components.own_code.plan import plan_step
+from sluice_components.own_steps.plan import plan_step
 from sluice_components.parameter import pack, unpack
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.estimator import Tune

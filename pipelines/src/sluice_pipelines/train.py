@@ -12,8 +12,8 @@ from sluice_components.deploy.step import deploy
 from sluice_components.evaluate.step import evaluate
 from sluice_components.ingest.step import fingerprint, ingest
 from sluice_components.materialize.step import fill
-from sluice_components.own_code.plan import plan_step
-from sluice_components.own_code.step import own_check, own_step, predict_holdout
+from sluice_components.own_steps.plan import plan_step
+from sluice_components.own_steps.step import own_check, own_step, predict_holdout
 from sluice_components.package.step import package
 from sluice_components.parameter import pack
 from sluice_components.personal_ingest import step as privacy

@@ -28,9 +28,9 @@ from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.source_kind import pin_versions
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.model_inputs import select_inputs
-from sluice_components.own_code.checks import predict_plain, run_check_plain
-from sluice_components.own_code.plan import plan_step
-from sluice_components.own_code.stage import run_step_plain
+from sluice_components.own_steps.checks import predict_plain, run_check_plain
+from sluice_components.own_steps.plan import plan_step
+from sluice_components.own_steps.stage import run_step_plain
 from sluice_components.package.stage import package_plain
 from sluice_components.parameter import unpack
 from sluice_components.personal_ingest.stage import ingest_private_plain

@@ -8,9 +8,9 @@ import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import OwnCodeError, ProjectError
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
-from sluice_components.own_code.checks import run_check_plain
-from sluice_components.own_code.plan import plan_step
-from sluice_components.own_code.stage import run_step
+from sluice_components.own_steps.checks import run_check_plain
+from sluice_components.own_steps.plan import plan_step
+from sluice_components.own_steps.stage import run_step
 from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
 from sluice_pipelines.manifest import format_pipeline

@@ -341,7 +341,7 @@ def _write_rules(goal: Goal, *, is_temporal: bool) -> Iterator[str]:
         "champion: {reject: worse}"
     )
     yield (
-        "# a model that is constant, or worse than a constant, is rejected\nchecks: {constant: true}"
+        "# a model that is constant or worse than a constant is rejected\nchecks: {constant: true}"
     )
     yield "seed: 7"
 

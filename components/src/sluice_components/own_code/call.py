@@ -20,9 +20,10 @@ import traceback
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, chdir, contextmanager, redirect_stdout
 from dataclasses import dataclass
+from datetime import timedelta
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 import numpy as np
 import pandas as pd
@@ -34,14 +35,31 @@ from sluice_package.errors import PackageError
 from sluice_package.imported.own_modules import OwnModules
 
 from sluice_components.errors import OwnCodeError
-from sluice_components.project.field_types import format_duration
-from sluice_components.project.own_code import OwnCode
 
 _GRACE_SECONDS: Final = 10
 """A step whose function ignores the timeout, as native code does, exits this much later."""
 _REPEAT_CPU_SECONDS, _REPEAT_SECONDS = 0.4, 5.0
 """A function that has taken this long is not called again to find out whether it is random."""
 _Result = TypeVar("_Result")
+
+
+class _Code(Protocol):
+    """The project's section `OwnCode`. The project imports this package, and not the reverse."""
+
+    @property
+    def function(self) -> str: ...
+    @property
+    def module(self) -> str: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def file(self) -> str: ...
+    @property
+    def files(self) -> Mapping[str, str]: ...
+    @property
+    def libraries(self) -> tuple[str, ...]: ...
+    @property
+    def timeout(self) -> timedelta: ...
 
 
 class _TimeoutSignal(BaseException):
@@ -52,7 +70,7 @@ class _TimeoutSignal(BaseException):
 class LoadedFunction:
     """A function that can be called until its `load_function` block ends."""
 
-    code: OwnCode
+    code: _Code
     folder: Path
     """The copy of `code.files`."""
     function: Any
@@ -113,7 +131,7 @@ class LoadedFunction:
 
 
 @contextmanager
-def load_function(code: OwnCode, seed: int = 0) -> Iterator[LoadedFunction]:
+def load_function(code: _Code, seed: int = 0) -> Iterator[LoadedFunction]:
     """Import a function. Its modules are importable, and can be pickled, only within the block.
 
     Raises:
@@ -144,7 +162,7 @@ def write_files(files: Mapping[str, str], folder: Path) -> None:
         (folder / path).write_text(text, encoding="utf-8")
 
 
-def _find_interpreter(code: OwnCode) -> Path | None:
+def _find_interpreter(code: _Code) -> Path | None:
     """Return an interpreter with the function's libraries, or None if this one has them."""
     python = platform.python_version()
     if not code.libraries or not Requirements.parse(python, code.libraries).compare():
@@ -167,7 +185,7 @@ def _copy(value: Any) -> Any:
 
 
 @contextmanager
-def _report_failure(code: OwnCode, folder: Path, *, is_personal: bool) -> Iterator[None]:
+def _report_failure(code: _Code, folder: Path, *, is_personal: bool) -> Iterator[None]:
     """Run a team's code, and replace its exception by one that starts with its file and line."""
     try:
         with chdir(folder), _limit_time(code.timeout.total_seconds()):
@@ -185,9 +203,9 @@ def _report_failure(code: OwnCode, folder: Path, *, is_personal: bool) -> Iterat
         raise OwnCodeError(message, hint=failure.hint, code=failure.code) from None
 
 
-def _explain(error: BaseException, code: OwnCode, *, is_personal: bool) -> OwnCodeError:
+def _explain(error: BaseException, code: _Code, *, is_personal: bool) -> OwnCodeError:
     if isinstance(error, _TimeoutSignal):
-        problem = f"{code.name} did not finish within {format_duration(code.timeout)}"
+        problem = f"{code.name} did not finish within {code.timeout.total_seconds():.0f}s"
         hint = "make it faster, or increase its `timeout`"
         return OwnCodeError(problem, hint=hint, code="FunctionTimedOut")
     hint = ""

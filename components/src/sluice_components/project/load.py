@@ -69,7 +69,7 @@ def _read_code(value: Any, path: KeyPath, folder: Path, problems: list[Problem])
     if not isinstance(value, OwnCode):
         read = {name: _read_code(one, (*path, name), folder, problems) for name, one in value}
         return value.model_copy(update={k: v for k, v in read.items() if any(find_own_code(v))})
-    from sluice_components.own_code.project_files import read_code  # noqa: PLC0415 - slow
+    from sluice_components.project.code_files import read_code  # noqa: PLC0415 - slow
 
     try:
         return value.model_copy(update=read_code(value, folder))

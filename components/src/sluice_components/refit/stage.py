@@ -19,7 +19,7 @@ from sluice_components.evaluation_report import (
     unpack_report,
 )
 from sluice_components.model_file import dump_model
-from sluice_components.own_code.stage import run_step
+from sluice_components.own_steps.stage import run_step
 from sluice_components.parameter import unpack
 from sluice_components.project.config import as_parameter
 from sluice_components.project.engine import EngineSettings

@@ -14,8 +14,8 @@ from sluice_base.errors import InvalidValueError
 from sluice_components.draft.own_inputs import OwnInputs
 from sluice_components.errors import ProjectError
 from sluice_components.own_code.live_source import find_public_module, write_module
-from sluice_components.own_code.project_files import read_code
 from sluice_components.own_code.script import list_words
+from sluice_components.project.code_files import read_code
 from sluice_components.project.own_code import OwnCode
 from sluice_components.train.own_result import find_first_step
 

@@ -12,8 +12,8 @@ from sluice_components.draft.own_inputs import OwnInputs
 from sluice_components.errors import ProjectError
 from sluice_components.own_code.call import write_files
 from sluice_components.own_code.finder import ModuleFinder
-from sluice_components.own_code.project_files import read_code
 from sluice_components.own_code.script import Extract, extract_function, list_words
+from sluice_components.project.code_files import read_code
 from sluice_components.project.own_code import OwnCode
 from sluice_components.project.yaml_document import parse_document
 

@@ -14,7 +14,7 @@ from sluice_package.portable.problems import format_names
 
 from sluice_components.dataset import find_dtype, read_frame, write_frame
 from sluice_components.own_code.call import LoadedFunction, load_function
-from sluice_components.own_code.plan import StepPlan
+from sluice_components.own_steps.plan import StepPlan
 from sluice_components.parameter import shorten_names, unpack
 from sluice_components.project.config import UNREADABLE
 from sluice_components.project.own_code import OwnStep

@@ -15,7 +15,7 @@ from sluice_components.evaluation_report import CheckResult, CheckState, Evaluat
 from sluice_components.holdout_predictions import class_texts, predict_holdout, predict_numbers
 from sluice_components.model_inputs import class_text, select_inputs
 from sluice_components.own_code.call import LoadedFunction, load_function
-from sluice_components.own_code.stage import describe_type
+from sluice_components.own_steps.stage import describe_type
 from sluice_components.parameter import unpack
 from sluice_components.project.own_code import OwnCode
 from sluice_components.step_failure import report_permanent_failure

@@ -23,7 +23,7 @@ def own_step(
     table: Output[Dataset],
 ) -> None:
     """Call a team's function with a table, and write the table that it returns."""
-    from sluice_components.own_code.stage import run_step_plain
+    from sluice_components.own_steps.stage import run_step_plain
 
     table.metadata.update(run_step_plain(rows.path, code, plan, table.path), code=digest)
 
@@ -37,7 +37,7 @@ def predict_holdout(
     predictions: Output[Dataset],
 ) -> None:
     """Write the hold-out with the model's predictions. `plan`: features, target."""
-    from sluice_components.own_code.checks import predict_plain
+    from sluice_components.own_steps.checks import predict_plain
 
     predict_plain(model.path, holdout.path, evaluation.path, plan, predictions.path)
 
@@ -57,7 +57,7 @@ def own_check(
 ) -> None:
     """Call a team's check, and add its result to the earlier evaluation. `plan`: title, seed."""
     from sluice_components.evaluate.show import summarize
-    from sluice_components.own_code.checks import run_check_plain
+    from sluice_components.own_steps.checks import run_check_plain
 
     paths = {
         "predictions": predictions.path,

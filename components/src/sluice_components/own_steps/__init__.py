@@ -1,0 +1,1 @@
+"""A team's own steps and checks, as tasks of the training pipeline."""
