@@ -284,7 +284,9 @@ class _Remake:
         names = ("model", "holdout", "evaluation", "predictions", "train", "report", "verdict")
         paths = {name: self._path(name) for name in names} | {"earlier": self._path("evaluation")}
         plan = {"features": self._project.features.names, "target": self._project.target.name}
-        predict_plain(*(paths[name] for name in names[:3]), plan, paths["predictions"])
+        predict_plain(
+            paths["model"], paths["holdout"], paths["evaluation"], plan, paths["predictions"]
+        )
         for check in checks:
             run_check_plain(paths, as_parameter(check), {"title": "", "seed": self._project.seed})
 

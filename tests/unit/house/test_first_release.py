@@ -36,6 +36,7 @@ ALL_UNITS = r"^\b(\d+w)?(\d+d)?(\d+h)?(\d+m)?(\d+s)?$"
 HARMLESS = {
     ".source.separator: default is None": "a comma, unless the file has another",
     ".joins[].source.separator: default is None": "a comma, unless the file has another",
+    ".estimator.class: default is ": "it was required, and a function can now replace it",
     ".spec.model.replicas: default is None": "one, unless an autoscaler says more",
     ".spec.rollback: default is {'bake': '30m', 'onLateHarm': None, 'scoring': None}": (
         "the same bake, and two new fields"

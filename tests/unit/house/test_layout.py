@@ -152,6 +152,7 @@ def test_only_known_modules_change_environment_variables() -> None:
         "sluice_base/environment.py",
         "sluice_cli/completion.py",  # Click reads the words to complete from variables
         "sluice_cli/start.py",  # as above
+        "sluice_components/train/own_model.py",  # a model's environment has no sluice_base
         "sluice_package/portable/session.py",  # an edge bundle has no sluice_base
         "sluice_pipelines/module_runner.py",  # sets up the environment of a forked step
     }

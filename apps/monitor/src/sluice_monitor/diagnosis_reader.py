@@ -67,9 +67,9 @@ class DiagnosisReader:
         is_fresh = abs(labels.count - self._labels) <= RENEWAL_SHARE * self._rows
         if reference.performance is None or (subject == self._subject and is_fresh):
             return self._explained
-        answers = [one for one in self._read_latest() if one.at >= (alarm.since if alarm else 0)]
-        rows = len(answers)
-        answers, recorded, note = self._join_inputs(answers)
+        latest = [one for one in self._read_latest() if one.at >= (alarm.since if alarm else 0)]
+        rows = len(latest)
+        answers, recorded, note = self._join_inputs(latest)
         if not answers:
             return (), {}
         effects = labels.groups.compute_effects(labels.history.select_latest(rows))

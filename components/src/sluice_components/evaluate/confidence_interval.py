@@ -35,8 +35,10 @@ TABLE_DRAWS: Final = 1000
 RANKING_DRAWS: Final = 400
 """Bootstrap draws for ranking and regression metrics. Each needs a pass over all rows."""
 _ROW_LOSSES: Final[dict[str, Callable[[Any], Numbers | None]]] = {
-    metric.value: compute for metric, compute in (*ROW_METRICS.items(), *ROW_ERRORS.items())
-} | {Metric.CUSTOM_LOSS.value: find_custom_losses}
+    **{metric.value: compute for metric, compute in ROW_METRICS.items()},
+    **{metric.value: compute for metric, compute in ROW_ERRORS.items()},
+    Metric.CUSTOM_LOSS.value: find_custom_losses,
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

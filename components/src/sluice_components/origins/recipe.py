@@ -2,10 +2,8 @@
 
 import platform
 import sys
-from functools import reduce
 from importlib.metadata import version
 from importlib.util import find_spec
-from operator import getitem
 from typing import Final
 
 from sluice_package.model_code import list_imports
@@ -18,7 +16,7 @@ from sluice_components.environment import (
     source_digest,
 )
 from sluice_components.project.config import Project, as_parameter
-from sluice_components.project.own_code import find_own_code
+from sluice_components.project.own_code import find_own_code, get_section
 
 _NOT_IN_RECIPE: Final = frozenset(
     {"name", "register", "label_delay", "slices", "protected"}
@@ -37,7 +35,7 @@ def list_parts(project: Project) -> dict[str, str]:
     stated = {k: v for k, v in as_parameter(project).items() if k not in _NOT_IN_RECIPE}
     for path, code in find_own_code(project):
         if path[0] in stated:  # its digest stands for the files, without comments and layout
-            files: dict[str, str] = reduce(getitem, path, stated).pop("files")
+            files: dict[str, str] = get_section(stated, path).pop("files")
             texts = (text for name, text in code.prune().files.items() if name.endswith(".py"))
             imported = {name for text in texts for _, name in list_imports(text, later=True)}
             modules |= imported - {name.partition("/")[0].removesuffix(".py") for name in files}

@@ -29,7 +29,8 @@ def predict_plain(model: str, holdout: str, evaluation: str, plan: Plain, predic
     plan, found, rows = unpack(plan), _read_evaluation(evaluation), read_frame(holdout)
     dropped = found.selection.dropped if found.selection else ()
     inputs = select_inputs(rows, [name for name in plan["features"] if name not in dropped])
-    fitted, truth, rule = _read_model(model), rows[plan["target"]], found.output_rule or NO_RULE
+    fitted, rule = _read_model(model), found.output_rule or NO_RULE
+    truth = rows[str(plan["target"])]
     added: Plain = {}
     if found.classes:
         said = predict_holdout(fitted, inputs, class_texts(truth.to_numpy()), found.classes, rule)

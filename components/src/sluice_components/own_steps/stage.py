@@ -150,9 +150,10 @@ def _require_known_rows(function: LoadedFunction, given: pd.DataFrame, made: pd.
             hint="check its merges, or weight rows instead of copying them",
             code="StepRepeatsRows",
         )
-    changed = [name for name in given if not _is_among(made[[name]], given[[name]])]
+    names = list(given.columns)
+    changed = [name for name in names if not _is_among(made[[name]], given[[name]])]
     raise function.build_error(
-        f"adds rows or changes {format_names(changed or given.columns)}, but requests and live"
+        f"adds rows or changes {format_names(changed or names)}, but requests and live"
         " labels do not pass through steps",
         hint=f"derive features in {_IN_MODEL}, or return a new column and list it in `computes`",
         code="StepChangesInputs",
@@ -200,7 +201,9 @@ def _is_among(rows: pd.DataFrame, others: pd.DataFrame) -> bool:
 def _hash_rows(rows: pd.DataFrame) -> "pd.Series[int]":
     """Hash floats in single precision, because a sum of fewer rows is rounded differently."""
     with np.errstate(over="ignore"):
-        rounded = {n: one.astype("float32") + 0 for n, one in rows.items() if one.dtype.kind == "f"}
+        rounded = {
+            str(n): one.astype("float32") + 0 for n, one in rows.items() if one.dtype.kind == "f"
+        }
     if rows.columns.empty:
         return pd.Series(0, index=rows.index)
     return pd.util.hash_pandas_object(rows.assign(**rounded), index=False)

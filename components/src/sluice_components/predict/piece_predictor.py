@@ -57,10 +57,10 @@ class PiecePredictor:
 def stage_model(package: ModelPackage, folder: Path, **outputs: bool) -> Callable[[Cells], Answers]:
     """Copy a package to a folder, and return a picklable function that predicts with the copy."""
     shutil.copytree(package.folder, folder, dirs_exist_ok=True)
-    return partial(_answer, folder, package.digest, **outputs)
+    return partial(_answer, folder, package.digest, outputs)
 
 
-def _answer(folder: Path, digest: str, cells: Cells, **outputs: bool) -> Answers:
+def _answer(folder: Path, digest: str, outputs: dict[str, bool], cells: Cells) -> Answers:
     return _load_model(folder, digest, **outputs).answer(cells)
 
 

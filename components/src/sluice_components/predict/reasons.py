@@ -82,7 +82,7 @@ class Explainer:
         said = self._predictor.predict_columns(
             {
                 name: both[name].to_numpy()[np.where(ranks[:, None] < steps, own, others).ravel()]
-                for name, ranks in zip(self.background, self._ranks.T, strict=True)
+                for name, ranks in zip(self.background.columns, self._ranks.T, strict=True)
             }
         )
         shape = (len(rows), 2 * known, len(steps))

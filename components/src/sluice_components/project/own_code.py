@@ -5,6 +5,8 @@ import hashlib
 import re
 from collections.abc import Iterator
 from datetime import timedelta
+from functools import reduce
+from operator import getitem
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import AfterValidator, ConfigDict, Field, field_validator, model_validator
@@ -148,6 +150,11 @@ class OwnStep(OwnCode):
         if self.computes and self.after != "ingest":
             raise InvalidValueError("`computes` requires `after: ingest`", code="ConflictingFields")
         return self
+
+
+def get_section(values: Any, path: KeyPath) -> Any:
+    """Return the part of a project's plain values at a path of `find_own_code`."""
+    return reduce(getitem, path, values)
 
 
 def find_own_code(value: Any, path: KeyPath = ()) -> Iterator[tuple[KeyPath, OwnCode]]:

@@ -209,7 +209,7 @@ class OwnModel(BaseEstimator):  # type: ignore[misc]  # has no types
 
     def __setstate__(self, state: Mapping[str, Any]) -> None:
         """Import the model's code, and load the model."""
-        vars(self).update(state)
+        self.__dict__.update(state)
         if self.files:
             OwnCode(self.files)
         self.native = pickle.loads(self.content)  # noqa: S301 - part of what is being unpickled

@@ -82,9 +82,10 @@ def choose_columns(native: Any, inputs: pd.DataFrame) -> list[str] | str:
     names = getattr(native, "feature_names_in_", getattr(native, "feature_names", None))
     if is_from(native, "lightgbm.basic"):
         names = native.feature_name()
+    given = list(inputs.columns)
     if names is None or all(re.fullmatch(r"Column_\d+", str(name)) for name in names):
-        return list(inputs)
-    known = {name.replace(" ", "_"): name for name in inputs} | {name: name for name in inputs}
+        return given
+    known = {name.replace(" ", "_"): name for name in given} | {name: name for name in given}
     if absent := [name for name in names if name not in known]:
         raise InvalidValueError(
             f"returned a model that needs the column {absent[0]!r}, which requests do not have",

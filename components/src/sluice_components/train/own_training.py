@@ -100,7 +100,7 @@ def _train(
         for name in frame
         if name in recipe.features
     }
-    described = {name: getattr(recipe, name) for name in recipe.__slots__}  # type: ignore[attr-defined]  # `slots=True`
+    described = {name: getattr(recipe, name) for name in recipe.__slots__}
     model.recipe = json.dumps(described | {"estimator": estimator.model_dump(mode="json")})
     inputs = _restore_inputs(shipped, frame, model.dtypes)
     values = select_target(frame, recipe.target)

@@ -222,7 +222,8 @@ def _list_entries(page: PairPage, labels: Values) -> Iterator[tuple[Any, ...]]:
     columns = (labels, *page.predictions, *page.confidences, *others)
     columns += (absent if page.users is None else page.users, *page.segments.values())
     is_labelled = is_present(labels)
-    parts = (np.where(one == one, one, None)[is_labelled].tolist() for one in columns)  # noqa: PLR0124 - finds NaN
+    missing = np.array(None)
+    parts = (np.where(one == one, one, missing)[is_labelled].tolist() for one in columns)  # noqa: PLR0124 - finds NaN
     return zip(*parts, strict=True)
 
 

@@ -17,8 +17,8 @@ from numpy.typing import NDArray
 from simpleeval import InvalidExpression, SimpleEval
 from sluice_base.labels import parse_number, parse_truth_value
 
-from sluice_core.api.gate import MAX_LOSS_LENGTH
 from sluice_core.errors import SpecError
+from sluice_core.tally import MAX_LOSS_LENGTH
 
 Floats = NDArray[np.float64]
 LARGEST_LOSS: Final = 1e60
@@ -57,7 +57,8 @@ def _lift(function: np.ufunc) -> Callable[..., Floats]:
         if function in {np.equal, np.not_equal} and all(map(_is_text, values)):
             return to_numbers(function(*values))
         numbers = list(map(to_numbers, values))
-        return np.where(reduce(np.logical_or, map(np.isnan, numbers)), np.nan, function(*numbers))
+        is_undefined = reduce(np.logical_or, map(np.isnan, numbers))
+        return to_numbers(np.where(is_undefined, np.nan, function(*numbers)))
 
     return apply
 

@@ -8,6 +8,8 @@ from typing import Annotated
 
 from pydantic import Field
 
+MAX_LOSS_LENGTH = 500
+"""Characters in the expression of a custom loss."""
 Cohorts = Mapping[int, tuple[float, ...]]
 """Sums by cohort. A cohort holds the pairs that were predicted in one period."""
 Sums = Mapping[str, Mapping[str, tuple[float, ...]]]

@@ -2,17 +2,14 @@
 
 import os
 from collections.abc import Sequence
-from functools import reduce
-from operator import getitem
 from pathlib import Path
-from typing import Any
 
 from sluice_components.environment import digest_json, environment, source_digest
 from sluice_components.erasures import load_training_erasures
 from sluice_components.ingest.open_source import open_files
 from sluice_components.materialize.views import is_open_topic
 from sluice_components.project.config import Project, as_parameter
-from sluice_components.project.own_code import find_own_code
+from sluice_components.project.own_code import find_own_code, get_section
 from sluice_components.project.source import Source
 from sluice_components.reviews.ledger import digest_reviews
 from sluice_core.api.trainingrun import Fingerprints
@@ -47,7 +44,7 @@ def take_fingerprints(
     function = parameters["features"].pop("function", None)
     digests = []
     for path, _ in find_own_code(project):
-        section: dict[str, Any] = reduce(getitem, path, parameters)
+        section = get_section(parameters, path)
         del section["files"]
         digests.append(section.pop("digest"))
     return Fingerprints(

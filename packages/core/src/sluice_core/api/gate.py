@@ -18,6 +18,7 @@ from sluice_core.api.metric import (
     default_role,
 )
 from sluice_core.api.scalars import Decimal, Duration, LargeDecimal, Name, SignedDecimal
+from sluice_core.tally import MAX_LOSS_LENGTH
 
 MAX_GATES = 32
 """Limit per deployment. Each gate adds to the cost of the admission rules."""
@@ -36,8 +37,6 @@ Source: `tools/bench/judge/cost.py`, rows "at worst".
 MAX_SEGMENT_COLUMNS, MAX_TOTAL_SEGMENT_COLUMNS = 8, 10
 """Columns by which one gate, and all gates together, are judged. The evidence of a column takes
 11,000 characters at most, which must fit into the rest of the checkpoint."""
-
-MAX_LOSS_LENGTH = 500
 
 ClassName = Annotated[str, Field(min_length=1, max_length=512)]
 ColumnName = Annotated[str, Field(min_length=1, max_length=128)]

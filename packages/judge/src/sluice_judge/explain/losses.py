@@ -80,8 +80,10 @@ def explain_table(
         segments = dict(table.segments)
         for name, values in inputs:
             segments.pop(name, None)
-            is_coded = isinstance(values, Categories)
-            yield name, values._replace(codes=values.codes[kept]) if is_coded else values[kept]
+            if isinstance(values, Categories):
+                yield name, values._replace(codes=values.codes[kept])
+            else:
+                yield name, values[kept]
         yield from ((name, values[kept]) for name, values in segments.items())
 
     groups = usable.groups
@@ -144,5 +146,5 @@ def _compute_misranking(scores: FloatArray, is_positive: BoolArray) -> FloatArra
     for own, part in ((is_positive, 1.0), (~is_positive, 0.0)):
         for model, one in enumerate(scores):
             below = rank_values(one)[own] * len(one) - rank_values(one[own]) * own.sum()
-            losses[model, own] = np.abs(part - below / max((~own).sum(), 1))
+            losses[model, own] = np.abs(part - below / max(int((~own).sum()), 1))
     return losses

@@ -68,8 +68,9 @@ class LossRows:
         """Return a value for each row, whose mean in any segment estimates the extra loss."""
         baseline, own = self.losses
         if self.is_candidate is None:
-            return np.subtract(own, baseline)
-        return np.where(self.is_candidate, 2.0, -2.0) * (own - baseline[~self.is_candidate].mean())
+            return np.asarray(own - baseline)
+        above = own - baseline[~self.is_candidate].mean()
+        return np.asarray(np.where(self.is_candidate, 2.0, -2.0) * above)
 
 
 def explain_loss(rows: LossRows) -> Explanation:
@@ -198,7 +199,7 @@ class _Test:
         own, other = self.extra[inside], _CONCENTRATION * self.extra[rest]
         limit = other.mean() if len(rest) else 0.0
         gap, rest_parts = float(own.mean() - limit), (other - limit) / max(len(rest), 1)
-        variance = np.square((own - limit) / len(own)).sum() + np.square(rest_parts).sum()
+        variance = float(np.square((own - limit) / len(own)).sum() + np.square(rest_parts).sum())
         scores = [gap / sqrt(variance or 1.0)]
         parts = np.append((own - own.mean()) / len(own), -rest_parts)
         for units in self._units:

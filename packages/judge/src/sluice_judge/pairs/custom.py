@@ -47,7 +47,7 @@ class CustomLoss(ScoreLoss):
     def score(self, test: GateHypotheses, moments: FloatArray, gain: Gain) -> float:
         padded, variance = _add_missed(moments, gain, _FEW_ROWS)
         total, squares = gain.sums(padded)
-        return float(total / np.sqrt(max(squares + variance, 0.0) or 1.0))
+        return float(total / np.sqrt(max(float(squares + variance), 0.0) or 1.0))
 
     @override
     def bet(self, test: GateHypotheses, moments: FloatArray, gain: Gain) -> FloatArray:

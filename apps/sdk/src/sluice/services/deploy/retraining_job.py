@@ -4,8 +4,6 @@ import re
 import shlex
 from collections.abc import Callable
 from copy import deepcopy
-from functools import reduce
-from operator import getitem
 from pathlib import Path
 from typing import Any, Final
 
@@ -14,7 +12,7 @@ from sluice_base.text import Text
 from sluice_components.errors import ComponentError
 from sluice_components.project.avro_schemas import inline_schemas
 from sluice_components.project.config import Project
-from sluice_components.project.own_code import find_own_code
+from sluice_components.project.own_code import find_own_code, get_section
 from sluice_components.project.shared_views import inline_views
 from sluice_components.project.yaml_document import read_document
 from sluice_core.api.load import load
@@ -127,7 +125,7 @@ def _copy_project(file: Path, project: Project) -> str:
     stated = read_document(file).values
     whole = deepcopy(inline_schemas(inline_views(stated, file.parent).values, file.parent)[0])
     for path, code in find_own_code(project):  # the keys of a ConfigMap cannot have folders
-        section: Any = reduce(getitem, path[:-1], whole)
+        section = get_section(whole, path[:-1])
         section[path[-1]] = code.model_dump(mode="json", exclude={"digest"})
     if whole == stated:
         return file.read_text(encoding="utf-8-sig")

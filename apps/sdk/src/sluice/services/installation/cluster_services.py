@@ -272,7 +272,7 @@ class ClusterServices:
         if _PUBLISHER in self.addresses and _PUBLISHER in os.environ:
             pod = self._find_workload("mlflow", self.namespace)
             containers = (one for one in pod.get("containers", ()) if one["name"] == "publisher")
-            for variable in next(containers, {}).get("env", ()):
+            for variable in (each for one in containers for each in one.get("env", ())):
                 if key := variable.get("valueFrom", {}).get("secretKeyRef"):
                     stored = self._read_secret(key["name"], "AWS_ENDPOINT_URL and the store's keys")
                     self._set_variables({variable["name"]: stored.get(key["key"])})

@@ -92,7 +92,7 @@ def explain_responses(
     return found
 
 
-def explain_request(target: Target, trace: RequestTrace) -> list[tuple[int, Record, Reasons]]:
+def explain_request(target: Target, trace: RequestTrace) -> Sequence[tuple[int, Record, Reasons]]:
     """Return the number, inputs and reasons of the first recorded rows of a request.
 
     Raises:

@@ -38,7 +38,7 @@ def describe_own(
     """
     code = _read(estimator)
     values = {key: one for key, one in extras.items() if not isinstance(one, str)}
-    columns = {key: key if key in values else one for key, one in extras.items()}
+    columns: dict[str, Any] = {key: key if key in values else one for key, one in extras.items()}
     for key, one in values.items():
         if not isinstance(data, pd.DataFrame) or key in data or np.shape(one) != (len(data),):
             raise ProjectError(
