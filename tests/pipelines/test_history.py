@@ -173,6 +173,18 @@ def test_table_alone_is_enough(tmp_path, target, metric):
     assert "Always retrain" in page.read_text()
 
 
+def test_table_may_have_nanoseconds_and_nested_columns(tmp_path):
+    rows = build_rows(days=16)
+    rows["time"] = rows["time"].dt.as_unit("ns").dt.tz_localize("Asia/Tokyo") + pd.Timedelta(1)
+    rows.assign(tags=[["a"]] * len(rows), raw=b"\xff").to_parquet(table := tmp_path / "a.parquet")
+
+    report = sluice.Client().rehearse_history(
+        table, target="y", time="time", since=datetime(2024, 1, 15, tzinfo=UTC)
+    )
+
+    assert len(report.served) == (rows["time"] >= "2024-01-15T00:00Z").sum()
+
+
 @pytest.mark.parametrize(
     ("change", "given", "message"),
     [

@@ -9,14 +9,15 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
 from importlib import import_module
+from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
 import pyarrow.parquet as pq
 from sluice_base.text import Text
-from sluice_components.dataset import content_digest
 from sluice_components.environment import digest_json, source_digest
 from sluice_components.errors import DataError
 from sluice_components.project.config import Project, as_parameter
@@ -332,7 +333,13 @@ class Replay:
 
     def _claim_folder(self, project: Project | None, start: datetime) -> None:
         options, file = self.options, self.folder / "rehearsal.txt"
-        inputs = [content_digest(self.history.table), self.history.target, self._time, str(start)]
+        pq.write_table(self.history.table, table := BytesIO())  # the columns can have any type
+        inputs = [
+            sha256(table.getbuffer()).hexdigest(),
+            self.history.target,
+            self._time,
+            str(start),
+        ]
         inputs += [str(self._delay), str(options.rate), str(options.seed), source_digest()]
         given = project and as_parameter(project), options.policy and options.policy.text
         digest = digest_json([inputs, given, str(self.folder)])
