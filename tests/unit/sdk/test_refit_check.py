@@ -126,6 +126,24 @@ def test_the_same_recipe_on_newer_rows_is_routine(check):
     assert check(ROWS, ROWS).result == "Routine"
 
 
+class TestStableFromAShortTable:
+    @pytest.fixture(scope="class")
+    def stable(self, tmp_path_factory):
+        return train(ROWS[: 24 * 28], tmp_path_factory.mktemp("short"))
+
+    def test_the_ledger_confirms_the_limits_that_stable_lacks(self, stable, check):
+        assert not read_history(stable).origins
+        assert check(ROWS, ROWS).result == "Routine"
+
+    def test_the_table_does_not_confirm_itself(self, check):
+        assert check(ROWS, deployed="2024-05-25T00:00:00Z").result == "Unproven"
+
+    @pytest.mark.parametrize("days", [14, 42, DAYS - 14])
+    @pytest.mark.parametrize("fault", ["shuffled labels", "leaked column"])
+    def test_a_broken_copy_is_not_routine(self, check, fault, days):
+        assert check(change(FAULTS[fault], 24 * days), ROWS, source=ROWS).result != "Routine"
+
+
 def test_a_refit_is_routine_before_the_first_labels_are_due(check):
     assert check(ROWS, deployed="2024-05-25T00:00:00Z").result == "Routine"
 

@@ -30,6 +30,7 @@ _SCALE_FACTOR, _UNIT_FACTOR = 2, 8
 _VOLUME_FACTOR, _LOSS_FACTOR, _LEAK_FACTOR = 1.5, 1.25, 1.5
 _MANY_VALUES, _MIN_EXPECTED = 10, 20
 _MIN_COVERED, _MIN_PERIODS = 0.7, 3
+_NO_LIMITS: Final = "neither the stable model nor the ledger confirms its past refits"
 
 
 def check_refit(
@@ -51,20 +52,20 @@ def check_refit(
         why = f"its recipe has changed ({changes})"
         why = why if changes else "the stable model has no record of the same recipe"
         return RefitCheck(result=RefitResult.EXCLUDED, reason=why)
-    earlier = [one for one in stable.origins if one.loss is not None]
     if why := next(_check_table(stable, new), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     since = datetime.combine(stable.last_day + timedelta(days=1), time(), UTC)
     assert new.last_day is not None
     score = cache(partial(score_new_rows, since, new.last_day))
-    record = _describe_record(new, score)
+    earlier = [one for one in stable.origins if one.loss is not None]
+    earlier, record = earlier or list(_iter_confirmed(new, score())), _describe_record(new, score)
     why = "" if record else new.proof.message.removesuffix(".")
     if maturity > timedelta(seconds=new.label_delay_seconds) + _DELAY_SLACK:
         why = f"past fits used labels too early; set `label_delay: {format_with_days(maturity)}`"
     if why or not earlier:
-        why = f"its recipe is not proven: {why or 'the stable model has no validated refits'}"
+        why = f"its recipe is not proven: {why or _NO_LIMITS}"
         return RefitCheck(result=RefitResult.UNPROVEN, reason=why)
-    if why := next(_check_new_rows(stable, new, score), ""):
+    if why := next(_check_new_rows(stable, earlier, new, score), ""):
         return RefitCheck(result=RefitResult.UNUSUAL, reason=why)
     if score().lacks_labels:
         why = "the ledger has no labels that could confirm its table or undo a harmful refit"
@@ -128,9 +129,23 @@ def _check_table(stable: History, new: History) -> Iterator[str]:
             yield f"the rows from {one.start} to {one.end} {how} those in stable's table"
 
 
-def _check_new_rows(stable: History, new: History, score: Callable[[], NewRows]) -> Iterator[str]:
+def _iter_confirmed(new: History, scored: NewRows) -> Iterator[Origin]:
+    """Yield the past periods that set the limits if stable's table was too short to have any.
+
+    In each, the refit's loss is lower than stable's on the source, but not implausibly low.
+    """
+    tested = [one for one in new.origins if one not in _list_untested((), new)]
+    for one in tested if scored.matches_ledger else ():
+        if one.loss is None or _contradicts_source(one, scored.losses, new.metric):
+            return
+        if one.loss < (_find_stable_loss(one, scored.losses, new.metric) or 0.0):
+            yield one
+
+
+def _check_new_rows(
+    stable: History, earlier: Sequence[Origin], new: History, score: Callable[[], NewRows]
+) -> Iterator[str]:
     """Yield how new and revised rows differ. The ledger can confirm drift only in the new ones."""
-    earlier = [one for one in stable.origins if one.loss is not None]
     changed = [one for one in stable.periods if one not in new.periods]
     revised = [x for x in new.origins if any(x.start < y.end and y.start < x.end for y in changed)]
     revised = [one for one in revised if one not in stable.origins]
@@ -144,8 +159,9 @@ def _check_new_rows(stable: History, new: History, score: Callable[[], NewRows])
     if not scored.matches_ledger:
         for name, rows in parts.items():
             yield from (f"in {name}, {one}" for one in _list_shifts(known, rows))
+    confirms_drift = scored.matches_ledger and earlier[0] in stable.origins
     for one in origins:
-        if (why := _check_loss(earlier, one)) and (one in revised or not scored.matches_ledger):
+        if (why := _check_loss(earlier, one)) and (one in revised or not confirms_drift):
             yield why
         elif why and _contradicts_source(one, scored.losses, new.metric):
             yield f"it seems to be trained on another table than the project's source: {why}"
