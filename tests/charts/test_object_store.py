@@ -142,6 +142,19 @@ def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None
     assert reader.get_object(**package)["Body"].read() == b"judged"
 
 
+def test_training_cannot_change_the_rules_of_a_bucket_by_naming_a_prefix(clients) -> None:
+    """SeaweedFS authorizes a request for a bucket as one for the object in its `prefix`."""
+    admin, *_, training = clients
+    admin.create_bucket(Bucket="rules")
+
+    def add_prefix(request, **_):
+        request.url += "&prefix=sources"
+
+    training.meta.events.register("before-sign.s3.PutBucketLifecycleConfiguration", add_prefix)
+    with pytest.raises(ClientError, match="AccessDenied"):
+        training.put_bucket_lifecycle_configuration(Bucket="rules", **EXPIRY)
+
+
 @pytest.fixture
 def publisher(clients, tmp_path, monkeypatch):
     """Start the chart's publisher, and give this process the variables of a training Pod."""

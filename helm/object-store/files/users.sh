@@ -29,11 +29,13 @@ user() { # Print a user, given its name, the prefix of its variables, and its ac
 }
 
 # Training reads and writes objects. It can change neither a package nor a bucket's rules, such as its lifecycle.
+# SeaweedFS authorizes a request for a bucket as one for the object in its `prefix`, so writes must have none.
 WRITES='"s3:PutObject", "s3:DeleteObject", "s3:PutObjectTagging", "s3:CreateMultipartUpload", "s3:UploadPart",
     "s3:UploadPartCopy", "s3:CompleteMultipartUpload", "s3:AbortMultipartUpload"'
 export TRAINING_POLICY='{"Version": "2012-10-17", "Statement": [
     {"Effect": "Allow", "Action": ["s3:Get*", "s3:List*"], "Resource": ["arn:aws:s3:::*"]},
-    {"Effect": "Allow", "Action": ['"$WRITES"'], "Resource": ["arn:aws:s3:::*/*"]},
+    {"Effect": "Allow", "Action": ['"$WRITES"'], "Resource": ["arn:aws:s3:::*/*"],
+        "Condition": {"Null": {"s3:prefix": "true"}}},
     {"Effect": "Deny", "Action": ['"$WRITES"'], "Resource": ["arn:aws:s3:::*/artifacts/package/*",
         "arn:aws:s3:::*/./*", "arn:aws:s3:::*/../*"]}]}'
 
