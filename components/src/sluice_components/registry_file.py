@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from sluice_components.moved_registry import update_paths
 from sluice_components.registry import DIGEST_TAG, RegisteredVersion
-from sluice_components.registry_address import find_local_path, sqlite_file
+from sluice_components.registry_address import find_addresses, find_local_path, sqlite_file
 
 _MAX_TAG_LENGTH: Final = 5_000
 _BUSY_SECONDS: Final = 20
@@ -33,6 +33,7 @@ class RegistryFile:
 
     def __init__(self, uri: str) -> None:
         self._file = sqlite_file(uri)
+        self._has_runs = find_addresses(uri).tracking == uri
 
     def list_aliases(self) -> dict[tuple[str, str], str] | None:
         """Return the version of each model and alias."""
@@ -63,11 +64,11 @@ class RegistryFile:
             versions.format("'description', description", "", _EXISTS),
             "SELECT 'the run ' || run_uuid, 'tag ' || key, value FROM tags WHERE key = ?",
         )
-        return self._run(" UNION ALL ".join(parts), run_tag)
+        return self._run(" UNION ALL ".join(parts), run_tag) if self._has_runs else None
 
     def lacks_experiment(self, name: str) -> bool:
         """Return whether the file is known to have no such experiment."""
-        return self._run("SELECT 1 FROM experiments WHERE name = ?", name) == []
+        return self._has_runs and self._run("SELECT 1 FROM experiments WHERE name = ?", name) == []
 
     def set_alias(self, name: str, alias: str, version: str) -> bool:
         """Move a valid alias to an existing version."""

@@ -61,6 +61,14 @@ def test_an_erasure_searches_the_same_texts(both):
     assert set(file.list_texts(_REASON_TAG)) == set(_list_texts(client))
 
 
+def test_runs_on_a_separate_tracking_server_are_left_to_mlflow(tmp_path, monkeypatch):
+    connect(uri := sqlite_uri(tmp_path / "mlflow.db"))
+    monkeypatch.setenv("MLFLOW_REGISTRY_URI", uri)
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", sqlite_uri(tmp_path / "runs.db"))
+    assert not RegistryFile(uri).lacks_experiment("churn")
+    assert RegistryFile(uri).list_texts(_REASON_TAG) is None
+
+
 def test_other_cases_are_left_to_mlflow(both, tmp_path):
     file, _ = both
     assert file.find_version("churn", "4") is None
