@@ -706,7 +706,7 @@ def test_rollout_init_writes_the_objects_that_retrain_in_the_cluster(trained, re
     trained.api.add([{"apiVersion": "v1", "kind": "ConfigMap", **uploads}], NAMESPACE)
     command = f"rollout init {MODEL} --retrain -n shop"
     done = succeed(trained, command)
-    assert f"`kubectl apply -f {file.name}`" in done.stdout
+    assert f"`kubectl apply --server-side -f {file.name}`" in done.stdout
     assert "no new rows" in done.stderr
     config_map, cron_job = yaml.safe_load_all(file.read_text())
     deployment = load(tmp_path / f"{MODEL}.yaml")

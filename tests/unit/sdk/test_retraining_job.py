@@ -53,3 +53,18 @@ def test_the_mounted_config_map_gives_the_same_project(tmp_path):
         (mount / key).symlink_to(f"..data/{key}")
 
     assert load_project(mount / "sluice.yaml") == load_project(tmp_path / "sluice.yaml")
+
+
+@pytest.mark.parametrize(
+    ("steps", "image"),
+    [
+        ("{step-keep: {image: 'own:1'}}", "own:1"),
+        ("{step-keep: {image: 'own:1'}, train: {image: 'torch:1'}}", "torch:1"),
+        ("{predict: {image: 'other:1'}}", "usual:1"),
+    ],
+)
+def test_the_job_has_the_image_with_the_libraries_of_own_code(tmp_path, steps, image):
+    (tmp_path / "cluster.yaml").write_text(f"image: usual:1\nsteps: {steps}\n")
+    _, cron_job = yaml.safe_load_all(write_objects(tmp_path, "sales"))
+    (worker,) = cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
+    assert worker["image"] == image

@@ -56,7 +56,8 @@ def write_with_jobs(
     with connect(target) as installation:
         jobs.write_text(_format_objects(project, name, installation), encoding="utf-8")
     context = ("--context", target.context) if target.context else ()
-    command = shlex.join(("kubectl", "apply", "-f", str(jobs), *context))
+    # Without --server-side, kubectl repeats the project's code in an annotation of at most 256 KiB.
+    command = shlex.join(("kubectl", "apply", "--server-side", "-f", str(jobs), *context))
     return Text("{}\ncreated {}; retraining needs it, so run `{}`", steps, jobs, command)
 
 

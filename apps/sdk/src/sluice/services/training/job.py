@@ -30,7 +30,7 @@ from sluice_pipelines.pod.executor import PodTimeouts
 from sluice_pipelines.pod.failure_reason import find_phase, find_problem, has_ended
 from sluice_pipelines.pod.spec import CONTAINER, PIPELINE_LABEL
 from sluice_pipelines.progress import OnProgress, Step, StepState
-from sluice_pipelines.settings import ClusterSettings, StepSettings
+from sluice_pipelines.settings import ClusterSettings, StepSettings, is_own_task
 from sluice_pipelines.train import ClusterTarget
 
 from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
@@ -140,9 +140,12 @@ def _build_container(
 ) -> Plain:
     token = {"name": settings.ledger_secret, "key": "training-token", "optional": True}
     key = {"name": settings.signing_secret, "key": "key", "optional": True}
+    own = (one.image for name, one in settings.steps.items() if is_own_task(name))
     return {
         "name": CONTAINER,
-        "image": settings.image,
+        "image": next(
+            filter(None, (limits.image, settings.step("train").image, *own)), settings.image
+        ),
         "command": ["python", "-m", module, file],
         "envFrom": [
             {"configMapRef": {"name": settings.config_map, "optional": True}},
