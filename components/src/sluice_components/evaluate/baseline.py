@@ -17,11 +17,18 @@ from sluice_package.objective import Goal, Objective
 from sluice_package.portable.output_rule import NO_RULE
 
 from sluice_components.evaluate.confidence_interval import (
+    ROW_LOSSES,
     Interval,
     mean_interval,
     paired_interval,
 )
-from sluice_components.evaluate.metrics import RANKING_METRICS, ROW_METRICS, measure
+from sluice_components.evaluate.metrics import (
+    RANKING_METRICS,
+    ROW_METRICS,
+    average_precision,
+    measure,
+    rank_rows,
+)
 from sluice_components.evaluation_report import Baseline, CheckResult, CheckState, format_value
 from sluice_components.holdout_predictions import (
     AnyPredictions,
@@ -186,30 +193,65 @@ def check_baseline(
     return CheckResult(name="baseline", state=state, reason=reason)
 
 
-def find_defeat(said: AnyPredictions, constant: ConstantAnswer, objective: Objective) -> str:
+def find_defeat(
+    said: AnyPredictions,
+    constant: ConstantAnswer,
+    objective: Objective,
+    weights: NDArray[np.float64] | None,
+) -> str:
     """Return how the model loses to the best constant on its objective, or an empty string.
 
     A weak classifier predicts nearly always the commonest class, so its accuracy is lower about
     half of the time. It passes if only its better probabilities are significant.
     """
+    if weights is not None:
+        weights = np.nan_to_num(weights, posinf=0).clip(0)
+        weights = weights / weights.mean() if weights.any() else None
+    kind = "" if weights is None else "weighted "
     if objective.costs and isinstance(said, Predictions):
         is_positive = said.truth == said.classes.index(str(objective.positive))
         costs = np.where(
             is_positive, objective.costs.false_negative, objective.costs.false_positive
-        )
+        ) * (1.0 if weights is None else weights)
         ours = float(np.mean(costs * (said.predicted != said.truth)))
         theirs = float(min(np.mean(costs * is_positive), np.mean(costs * ~is_positive)))
         values = f"{format_value(ours)} vs. {format_value(theirs)}"
-        return f"cost per row {values} (always the cheaper class)" if ours > theirs else ""
+        return f"{kind}cost per row {values} (always the cheaper class)" if ours > theirs else ""
     metric = _choose_metric(objective)
-    new, old = measure(metric, said), measure(metric, constant.choose(metric))
+    pair = said, constant.choose(metric)
+    new, old = (_measure(metric, one, weights, objective.positive) for one in pair)
     if new is None or old is None or metric.sign * (new - old) >= 0:
         return ""
-    if metric is Metric.ACCURACY:
-        found = dict(_compare(said, constant))
-        if Metric.BRIER in found and found[Metric.BRIER].low > 0 and found[metric].high >= 0:
+    if metric is Metric.ACCURACY and Metric.BRIER in (found := dict(_compare(said, constant))):
+        ours, theirs = (_measure(Metric.BRIER, one, weights, None) or 0.0 for one in pair)
+        if ours < theirs and found[Metric.BRIER].low > 0 and found[metric].high >= 0:
             return ""
-    return f"{metric} {format_value(new)} vs. {format_value(old)} ({constant.describe(metric)})"
+    values = f"{format_value(new)} vs. {format_value(old)}"
+    return f"{kind}{metric} {values} ({constant.describe(metric)})"
+
+
+def _measure(
+    metric: AnyMetric,
+    said: AnyPredictions,
+    weights: NDArray[np.float64] | None,
+    positive: str | None,
+) -> float | None:
+    """Return a metric of `_choose_metric`. As in the gates, a detector weights only positives."""
+    if (plain := measure(metric, said)) is None or weights is None:
+        return plain
+    if isinstance(said, RegressionPredictions) or metric in ROW_LOSSES:
+        losses = _square_errors(said) if metric in SQUARED else ROW_LOSSES[metric](said)
+        return float(np.mean(weights * np.asarray(losses)) ** (0.5 if metric in SQUARED else 1))
+    is_right = said.truth == said.predicted
+    if metric is Metric.ACCURACY:
+        return float(np.mean(weights * is_right))
+    place = said.classes.index(str(positive))
+    if not weights[is_positive := said.truth == place].any() or is_positive.all():
+        return plain
+    weights = np.where(is_positive, weights / weights[is_positive].mean(), 1.0)
+    if metric is Metric.AVERAGE_PRECISION and said.ranking is not None:
+        return average_precision(rank_rows(said.ranking[:, place], is_positive), weights)
+    return float((weights * is_right)[is_positive].mean() + is_right[~is_positive].mean()) / 2
 
 
 def _choose_metric(objective: Objective) -> AnyMetric:

@@ -191,6 +191,14 @@ class Challenger:
             yield frame if own is None else replace_features(frame, own[done : done + len(frame)])
             done += len(frame)
 
+    def read_weights(self, name: str | None) -> NDArray[np.float64] | None:
+        """Return a column as numbers, or None if the hold-out lacks it."""
+        dataset = self.dataset
+        if name is None or name not in (dataset.schema.names if dataset else self.frame):
+            return None
+        cells = (dataset.read([name]) if dataset else self.frame)[name]
+        return pd.to_numeric(cells, errors="coerce").to_numpy(dtype=np.float64, na_value=np.nan)
+
     @property
     def is_regression(self) -> bool:
         """Whether the new model is a regressor."""
@@ -253,11 +261,7 @@ def _try_comparison(
 
 def _add_weights(challenger: Challenger, champion: ModelPackage) -> Challenger:
     """Read the weight column of the champion's objective. The judge reports an absent one."""
-    name, dataset = read_objective(champion).weight, challenger.dataset
-    if name is None or name not in (dataset.schema.names if dataset else challenger.frame):
-        return challenger
-    cells = (dataset.read([name]) if dataset else challenger.frame)[name]
-    weights = pd.to_numeric(cells, errors="coerce").to_numpy(dtype=np.float64, na_value=np.nan)
+    weights = challenger.read_weights(read_objective(champion).weight)
     return replace(challenger, units=replace(challenger.units, weights=weights))
 
 

@@ -34,7 +34,7 @@ TABLE_DRAWS: Final = 1000
 """Bootstrap draws for confusion matrices, which are cheap to resample."""
 RANKING_DRAWS: Final = 400
 """Bootstrap draws for ranking and regression metrics. Each needs a pass over all rows."""
-_ROW_LOSSES: Final[dict[str, Callable[[Any], Numbers | None]]] = {
+ROW_LOSSES: Final[dict[str, Callable[[Any], Numbers | None]]] = {
     **{metric.value: compute for metric, compute in ROW_METRICS.items()},
     **{metric.value: compute for metric, compute in ROW_ERRORS.items()},
     Metric.CUSTOM_LOSS.value: find_custom_losses,
@@ -66,7 +66,7 @@ def paired_interval(
     match metric, new, champion:
         case Metric.ACCURACY, Predictions(), Predictions():
             return _proportion_interval(new, champion, confidence)
-        case _ if compute := _ROW_LOSSES.get(metric.value):
+        case _ if compute := ROW_LOSSES.get(metric.value):
             fits = measure(metric, new) is not None
             return mean_interval(compute(new), compute(champion), confidence) if fits else None
         case Metric(), Predictions(), Predictions():

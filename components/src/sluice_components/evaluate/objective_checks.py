@@ -10,6 +10,7 @@ from sklearn.pipeline import Pipeline
 from sluice_core.errors import SpecError
 from sluice_core.loss import TURN_AROUND, is_valid
 from sluice_core.text import format_count
+from sluice_package.history import History
 from sluice_package.objective import (
     Goal,
     Objective,
@@ -46,6 +47,11 @@ from sluice_components.quantile import find_loss
 MIN_POSITIVES: Final = 5
 """On a hold-out with fewer, a useful model may flag no row by chance."""
 _ALLOW: Final = "; if this is intended, allow it with `objective: false` under `checks`"
+_IMPROVE: Final = (
+    "try other features, another estimator or another `objective`, or allow it with"
+    " `constant: false` under `checks`"
+)
+_REFIT_WINS: Final = 0.75
 _MAX_REASONS: Final = 3
 _OUTLIER_SHARE: Final = 0.9
 """A row with this share of the target's squared deviations is reported as an outlier."""
@@ -161,19 +167,43 @@ def check_detection(
 
 
 def check_beats_constant(
-    one: ExaminedModel, constant: ConstantAnswer | None, objective: Objective
+    one: ExaminedModel,
+    constant: ConstantAnswer | None,
+    objective: Objective,
+    weights: NDArray[np.float64] | None,
 ) -> CheckResult | None:
     """Reject a model that is worse than a constant on its objective, unless it is a dummy."""
     if constant is None or _is_dummy(one.model):
         return None
-    if not (defeat := find_defeat(one.said, constant, objective)):
+    if not (defeat := find_defeat(one.said, constant, objective, weights)):
         return None
-    reason = (
-        f"the model is worse than a constant on its objective: {defeat}; try other features,"
-        " another estimator or another `objective`, or allow it with `constant: false` under"
-        " `checks`"
+    state, remedy = CheckState.FAILED, _IMPROVE
+    said, is_rare = one.said, False
+    if objective.goal is Goal.DETECT and isinstance(said, Predictions):
+        is_rare = (said.truth == said.classes.index(str(objective.positive))).sum() < MIN_POSITIVES
+    if is_rare:
+        state, remedy = CheckState.WARNING, "hold out more rows of the rare class"
+    reason = f"the model is worse than a constant on its objective: {defeat}; {remedy}"
+    return CheckResult(name="constant", state=state, reason=reason)
+
+
+def excuse_refit(check: CheckResult, history: History | None, objective: Objective) -> CheckResult:
+    """Accept a loss against a constant on the hold-out if the recipe's refits beat one.
+
+    The evaluated fit knows no row of the hold-out, which can span months. After one unusual week,
+    it would block every refit until that week has left the hold-out.
+    """
+    is_measured = not (objective.custom_loss or objective.weight or objective.costs)
+    if not (history and is_measured and check.reason.endswith(_IMPROVE)) or history.proof.cause:
+        return check
+    wins = [(one.loss or 0.0) < (one.naive_loss or 0.0) for one in history.origins]
+    if not wins[-1] or sum(wins) < _REFIT_WINS * len(wins):
+        return check
+    reason = check.reason.removesuffix(_IMPROVE) + (
+        f"but its refits beat the naive baseline in {sum(wins)} of {len(wins)} past periods,"
+        " including the newest"
     )
-    return CheckResult(name="constant", state=CheckState.FAILED, reason=reason)
+    return CheckResult(name=check.name, state=CheckState.WARNING, reason=reason)
 
 
 def check_harm(judged: Comparison, *, is_refused: bool) -> Comparison:

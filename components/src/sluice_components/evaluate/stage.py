@@ -47,6 +47,7 @@ from sluice_components.evaluate.objective_checks import (
     check_losses,
     check_outlier,
     check_probabilities,
+    excuse_refit,
 )
 from sluice_components.evaluate.performance import measure_performance
 from sluice_components.evaluate.report import html_report, markdown_verdict
@@ -236,7 +237,9 @@ def evaluate(
     doubt = config.tuned.warning if config.tuned else ""
     findings = (
         CheckResult(name="threshold", state=CheckState.WARNING, reason=doubt) if doubt else None,
-        check_beats_constant(examined, required, objective),
+        check_beats_constant(
+            examined, required, objective, challenger.read_weights(objective.weight)
+        ),
         check_outlier(learned, predictions),
         check_probabilities(objective),
         check_loss(predictions),
@@ -366,8 +369,11 @@ def evaluate_plain(  # noqa: PLR0913, PLR0917 - the pipeline's arguments
         unlabelled = read_unlabelled_days(paths["clean"], plan, holdout.frame, config.timezone)
     found = evaluate(model, train, holdout, config, current, unlabelled)
     trials = unpack_report(Search, search)
-    history = validate(found.objective) if validate and found.objective else None
-    found = found.model_copy(update={"search": trials, "selection": chosen, "history": history})
+    found = found.model_copy(update={"search": trials, "selection": chosen})
+    if validate and (objective := found.objective):
+        history = validate(objective)
+        checks = tuple(excuse_refit(one, history, objective) for one in found.checks)
+        found = found.model_copy(update={"history": history, "checks": checks})
     Path(paths["evaluation"]).write_text(found.model_dump_json(indent=1), encoding="utf-8")
     Path(paths["report"]).write_text(html_report(found, title), encoding="utf-8")
     Path(paths["verdict"]).write_text(markdown_verdict(found), encoding="utf-8")

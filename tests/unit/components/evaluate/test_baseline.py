@@ -1,11 +1,15 @@
 """The constant baseline: its scores, and when it causes a warning."""
 
 import re
+from contextlib import suppress
+from functools import partial
 from html import unescape
 
 import numpy as np
+import pandas as pd
 import pytest
 from sklearn.dummy import DummyClassifier
+from sluice_components.errors import ComponentError
 from sluice_components.evaluate.baseline import build_constant, check_baseline
 from sluice_components.evaluate.metrics import measure_all
 from sluice_components.evaluate.report import html_report, markdown_verdict
@@ -14,11 +18,15 @@ from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState, Evaluation, tabulate_metrics
 from sluice_components.holdout_predictions import RegressionPredictions, predict_holdout
 from sluice_components.markdown import escape_markdown
+from sluice_components.origins.stage import validate_history
 from sluice_components.project.checks import Acceptance, BaselineCheck, Checks
 from sluice_components.project.metrics import Metric
 from sluice_components.project.target import StatedObjective
+from sluice_components.split_plan import parse_plan
+from sluice_pipelines.arguments import build_arguments
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
 from support.messages import assert_message
+from support.models.stages import build_project, run_stages
 
 DECIMAL = r"\d+\.\d+"
 RULE = Acceptance(metric=Metric.BALANCED_ACCURACY, minimum=0.3)
@@ -164,3 +172,68 @@ def test_a_classifier_is_compared_with_a_constant_on_its_own_objective(objective
     (refusal,) = refusals_of(tree, coin, Checks(constant=True), objective=stated)
 
     assert_message(refusal, "worse than a constant", measure)
+
+
+@pytest.mark.parametrize(("is_weighted", "is_refused"), [(True, False), (False, True)])
+def test_a_model_is_compared_with_a_constant_by_the_objectives_weight(is_weighted, is_refused):
+    """The model is right on the half of the rows that matters, and far off on the other."""
+    rows, held = (trips(600, seed).assign(**{TARGET: price}) for seed in (5, 9))
+    is_off = np.arange(len(held)) % 2 == 0
+    held["distance"] += 3000 * is_off
+    held["size"] = np.where(is_off, 1, 1000) if is_weighted else np.where(is_off, 1000, np.nan)
+    stated, checks = StatedObjective(goal="amount", weight="size"), Checks(constant=True)
+    config = EvaluationConfig(
+        target=TARGET, features=FEATURES.names, checks=checks, objective=stated
+    )
+    model = fitted(rows, estimator("linear_model.Ridge")).model
+
+    assert bool(evaluate(model, examples(rows), examples(held), config).refusals) == is_refused
+
+
+@pytest.mark.parametrize("more", [{}, {"goal": "detect"}, {"goal": "score", "capacity": 0.1}])
+def test_a_classifier_that_is_wrong_on_the_heavy_rows_loses_to_a_constant(more):
+    rows, held = (trips(600, seed) for seed in (5, 9))
+    rows[TARGET], is_heavy = rows["hour"] > 17, held.index % 5 == 0
+    held = held.assign(**{TARGET: (held["hour"] > 17) ^ is_heavy}, size=1 + 1000 * is_heavy)
+    stated = StatedObjective(**{"goal": "classify", "weight": "size"} | more)
+    checks = Checks(constant=True)
+    config = EvaluationConfig(
+        target=TARGET, features=FEATURES.names, checks=checks, objective=stated
+    )
+    model = fitted(rows, estimator("tree.DecisionTreeClassifier")).model
+
+    (refusal,) = evaluate(model, examples(rows), examples(held), config).refusals
+
+    assert "on its objective: weighted" in refusal
+
+
+def test_missing_two_rare_rows_does_not_make_a_model_worse_than_a_constant():
+    rows, held = (trips(600, seed) for seed in (5, 9))
+    rows[TARGET] = rows["hour"] == rows["hour"].max()
+    held[TARGET] = held.index.isin(held.index[held["hour"] < 12][:2])
+    stated, checks = StatedObjective(goal="detect"), Checks(constant=True)
+    config = EvaluationConfig(
+        target=TARGET, features=FEATURES.names, checks=checks, objective=stated
+    )
+    model = fitted(rows, estimator("tree.DecisionTreeClassifier")).model
+
+    assert evaluate(model, examples(rows), examples(held), config).refusals == ()
+
+
+@pytest.mark.parametrize(("unusual", "is_refused"), [((119, 126), False), ((133, 140), True)])
+def test_an_unusual_week_blocks_refits_only_while_it_is_the_newest(tmp_path, unusual, is_refused):
+    x, noise = np.random.default_rng(0).normal(size=(2, 24 * 140))
+    time, day = pd.date_range("2024-01-01", periods=len(x), freq="h"), np.arange(len(x)) // 24
+    y = np.where((day >= unusual[0]) & (day < unusual[1]), -3, 1) * x + 0.3 * noise
+    timed = {"time": "time", "refit": True, "split": {"method": "temporal", "holdout": 0.2}}
+    rows = pd.DataFrame({"time": time, "x": x, "y": y})
+    project = build_project(rows, "y", checks={"constant": True}, **timed)
+    plan = parse_plan(build_arguments(project).plan)
+    validate = partial(validate_history, str(tmp_path / "clean"), project, plan)
+
+    with suppress(ComponentError):  # a rejected model cannot be packaged
+        run_stages(project, rows, tmp_path, validate=validate)
+
+    found = Evaluation.model_validate_json((tmp_path / "evaluation").read_text())
+    assert "worse than a constant on its objective" in str(found.checks)
+    assert bool(found.refusals) == is_refused
