@@ -10,7 +10,7 @@ from typing import Any
 
 from sluice_package.package import ModelPackage
 
-from sluice_components.errors import AcceptanceError, RegistryUnavailableError
+from sluice_components.errors import AcceptanceError, RegistrationError, RegistryUnavailableError
 from sluice_components.evaluation_report import pack_report
 from sluice_components.model_source import locate_version
 from sluice_components.register.audit import build_events, record_events
@@ -33,6 +33,7 @@ from sluice_components.register.publish import store_package
 from sluice_components.register.repair import (
     NoIntactCopyError,
     UnreadableStoreError,
+    format_repair_advice,
     repair_version,
 )
 from sluice_components.register.same_model import MODEL_TAG, digest_model, find_deployed_version
@@ -194,6 +195,11 @@ def _repair(version: RegisteredVersion, package: ModelPackage, location: Registr
     except UnreadableStoreError as error:  # registering requires only write access to the store
         log.warning("%s", error)
         return
+    except RegistrationError as error:
+        if error.code != "WriteFailed":
+            raise
+        # In the bundled object store, only this command has keys that can change a package.
+        raise error.with_hint(format_repair_advice(version, location.tracking_uri)) from error
     if done.was_damaged:
         kept = f"; the damaged files are in {done.kept}" if done.kept else ""
         log.warning("repaired the package of models:/%s/%s%s", version.name, version.version, kept)

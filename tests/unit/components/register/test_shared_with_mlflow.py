@@ -294,6 +294,20 @@ def test_a_repair_in_a_store_keeps_every_file(workspace, location, stored, damag
 
 
 @pytest.mark.slow
+def test_training_that_may_not_repair_names_the_command(workspace, location, stored, monkeypatch):
+    DAMAGES["removed"](stored[1])
+
+    def refuse(*_, **__):
+        raise PermissionError
+
+    monkeypatch.setattr(
+        "mlflow.store.artifact.s3_artifact_repo.S3ArtifactRepository._upload_file", refuse
+    )
+    with pytest.raises(RegistrationError, match="run `sluice package repair models:/"):
+        register(workspace / "outputs" / "package", location)
+
+
+@pytest.mark.slow
 def test_a_store_that_cannot_be_read_is_not_changed(workspace, location, stored, monkeypatch):
     version, folder = stored
     before = read_files(folder.parent)
