@@ -160,6 +160,11 @@ class RowLoss:
         nodes = ast.walk(_parse(self.expression))
         return any(isinstance(one, ast.Name) and one.id == name for one in nodes)
 
+    def list_classes(self) -> list[str]:
+        """Return the classes that the expression quotes."""
+        nodes = (one for one in ast.walk(_parse(self.expression)) if isinstance(one, ast.Constant))
+        return sorted({one.value for one in nodes if isinstance(one.value, str)})
+
     def compute(self, labels: NDArray[Any], predictions: NDArray[Any], confidences: Any) -> Floats:
         """Return each row's loss, given the probabilities of the predicted classes or NaN."""
         probability = np.nan
@@ -176,8 +181,7 @@ class RowLoss:
         Raises:
             SpecError: It cannot be evaluated, or it does not reward correct predictions.
         """
-        nodes = (one for one in ast.walk(_parse(self.expression)) if isinstance(one, ast.Constant))
-        quoted = sorted({one.value for one in nodes if isinstance(one.value, str)})
+        quoted = self.list_classes()
         labels = np.array([*quoted, "another class"] if quoted else _PROBES)
         try:
             losses = self.compute(labels, np.tile(labels[:, None], len(labels)), np.nan)

@@ -187,7 +187,8 @@ class Tally:
     """For the pairs without a weight: the sum of the candidate's extra loss, and of its squares."""
     loss_checks: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0,) * 5
     """For a custom loss: its sums for stable, the candidate and perfect predictions, the rows in
-    which it is invalid, and the squares that corrections have subtracted."""
+    which it is invalid, the squares that corrections have subtracted, and then how often each
+    quoted class occurs."""
     is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
     matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
     """See `TallyQuery` for both."""

@@ -4,6 +4,7 @@ from math import isclose
 
 import numpy as np
 from sluice_core.loss import LARGEST_LOSS, TURN_AROUND, RowLoss, is_valid
+from sluice_core.tally import TallyQuery
 from sluice_core.text import format_count
 from typing_extensions import override
 
@@ -23,6 +24,8 @@ Source: `tools/bench/judge/goals.py`.
 """
 _MIN_ROWS, _FEW_ROWS = 100.0, 20.0
 """The rows and the effective size that a table needs, as in `one_look`."""
+_CHECKS = 5
+"""The entries of `Tally.loss_checks` before those of the quoted classes."""
 _KEPT_DIGITS = 1e12
 """A sum keeps four digits after this multiple of it was added and subtracted."""
 
@@ -86,10 +89,15 @@ def _evaluate(rows: PairRows, labels: Values) -> FloatArray:
     return loss.compute(labels, page.predictions, page.confidences)
 
 
+def start_checks(query: TallyQuery) -> FloatArray:
+    """Return `Tally.loss_checks` of no rows."""
+    return np.zeros(_CHECKS + len(RowLoss(query.custom_loss or "0").list_classes()))
+
+
 def sum_checks(rows: PairRows, labels: Values, is_counted: BoolArray, sign: float) -> FloatArray:
     """Return `Tally.loss_checks` of rows that are added, or subtracted if the sign is -1."""
     if not (expression := rows.query.custom_loss):
-        return np.zeros(5)
+        return np.zeros(_CHECKS)
     losses, known = _evaluate(rows, labels), rows.page.losses
     loss = RowLoss(expression, rows.query.positive)
     perfect = loss.compute(labels, labels, 1.0) if known is None else known[2]
@@ -97,12 +105,25 @@ def sum_checks(rows: PairRows, labels: Values, is_counted: BoolArray, sign: floa
     losses = np.vstack((losses, np.nan_to_num(perfect).clip(0, LARGEST_LOSS)))
     losses = losses[:, is_counted & is_usable]
     erased = np.square(losses[:2]).sum() * (sign < 0)
-    return np.append(sign * np.append(losses.sum(axis=1), (is_counted & ~is_usable).sum()), erased)
+    tests = (RowLoss(f"label == {one!r} or prediction == {one!r}") for one in loss.list_classes())
+    found = (one.compute(labels, rows.page.predictions, np.nan)[:, is_counted] for one in tests)
+    sums = np.append(losses.sum(axis=1), (is_counted & ~is_usable).sum())
+    return np.array([*(sign * sums), erased, *(sign * np.nansum(one) for one in found)])
+
+
+def find_unseen_class(checks: tuple[float, ...], moments: FloatArray) -> str:
+    """Return why a loss with a class that may be misspelled cannot prove Safe, or ""."""
+    if moments[0] < _MIN_ROWS or all(checks[_CHECKS:]):
+        return ""
+    return (
+        "the loss quotes a class that no label or prediction has; correct its spelling, or wait for"
+        " labels of that class"
+    )
 
 
 def find_loss_problem(checks: tuple[float, ...], moments: FloatArray) -> str:
     """Return why a custom loss supports no verdict, with the remedy, or ""."""
-    stable, candidate, perfect, invalid, erased = checks
+    stable, candidate, perfect, invalid, erased = checks[:_CHECKS]
     count, total, other, squares, other_squares, _ = moments.tolist()
     if invalid:
         return (

@@ -133,7 +133,7 @@ def describe_label_problem(test: GateHypotheses, evidence: Evidence) -> str:
         ):
             lacking = _describe_unweighted(usable)
             text = _FIXED_TEXTS[paired.problem].format(baseline=test.baseline, lacking=lacking)
-            text = usable.loss_problem or text
+            text = usable.loss_problem or usable.unseen_class or text
         case LabelProblem.SELECTIVE:
             text = _describe_selection(usable)
     return Message(paired.problem.value, text)

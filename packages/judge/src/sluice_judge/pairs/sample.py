@@ -18,7 +18,7 @@ from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.pair_evidence import PairEvidence
 from sluice_judge.pairs import table
 from sluice_judge.pairs.clusters import estimate_design_effect
-from sluice_judge.pairs.custom import find_loss_problem
+from sluice_judge.pairs.custom import find_loss_problem, find_unseen_class
 from sluice_judge.pairs.measure import Sample
 from sluice_judge.pairs.measures import MEASURES
 from sluice_judge.pairs.plain import SUMS, WIDTH
@@ -127,6 +127,11 @@ class UsableTally:
     def loss_problem(self) -> str:
         """Why a custom loss supports no verdict, or ""."""
         return find_loss_problem(self.tally.loss_checks, self.total[table.LOSSES])
+
+    @property
+    def unseen_class(self) -> str:
+        """Why a custom loss can prove harm but not Safe, or ""."""
+        return find_unseen_class(self.tally.loss_checks, self.total[table.LOSSES])
 
     @cached_property
     def timeline(self) -> Timeline:

@@ -6,6 +6,7 @@ therefore bounded, and its counts do not depend on the order in which labels arr
 
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from itertools import zip_longest
 from operator import add
 
 import numpy as np
@@ -13,7 +14,7 @@ from sluice_core.tally import Cohorts, ReviewTally, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pair_evidence import MAX_GROUPS
-from sluice_judge.pairs.custom import sum_checks
+from sluice_judge.pairs.custom import start_checks, sum_checks
 from sluice_judge.pairs.measure import Measure
 from sluice_judge.pairs.plain import SUMS, find_corrections
 from sluice_judge.pairs.rows import (
@@ -99,7 +100,7 @@ def add_tallies(before: Tally, more: Tally) -> Tally:
         weighted=(before.weighted[0] + more.weighted[0], before.weighted[1] + more.weighted[1]),
         unweighted=tuple(map(add, before.unweighted, more.unweighted)),
         cubes=before.cubes + more.cubes,
-        loss_checks=tuple(map(add, before.loss_checks, more.loss_checks)),
+        loss_checks=tuple(map(sum, zip_longest(before.loss_checks, more.loss_checks, fillvalue=0))),
         repeats=more.repeats or before.repeats,
         is_recount=before.is_recount,
         review=more.review and _add_reviews(before.review or ReviewTally(), more.review),
@@ -200,7 +201,7 @@ def tally_page(measure: Measure, rows: PairRows, first: int, base: Tally) -> Tal
     if values is not None:
         sums[VALUES] = compute_moments(values, is_new)
     classes: Mapping[str, Cohorts] = {}
-    checks = np.zeros(5)
+    checks = start_checks(rows.query)
     excess, unweighted, cubes, plain = np.zeros(4), np.zeros(2), 0.0, Tally()
     for sign, labels, is_labelled in _list_states(rows, is_kept):
         is_marked = rows.mark(labels) & is_labelled

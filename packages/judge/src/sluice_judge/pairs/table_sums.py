@@ -14,7 +14,7 @@ from sluice_core.tally import Cohorts, Tally, TallyQuery
 
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs import table
-from sluice_judge.pairs.custom import sum_checks
+from sluice_judge.pairs.custom import start_checks, sum_checks
 from sluice_judge.pairs.measure import Measure
 from sluice_judge.pairs.plain import find_corrections
 from sluice_judge.pairs.rows import (
@@ -110,7 +110,7 @@ class TableSums:
     def __post_init__(self) -> None:
         self._sums = np.zeros((table.WIDTH, len(self.cells.cohorts)))
         self._outliers, self._excess = np.zeros(2, dtype=np.intp), np.zeros(4)
-        self._plain, self._cubes, self._checks = Tally(), 0.0, np.zeros(5)
+        self._plain, self._cubes, self._checks = Tally(), 0.0, start_checks(self.query)
 
     def add(self, page: SortedPage, places: Places) -> None:
         """Add the rows that are at these places in the table."""

@@ -142,7 +142,7 @@ def _find_problem(
     test: GateHypotheses, paired: PairEvidence, usable: UsableTally
 ) -> LabelProblem | None:
     """A table has its own check, which also covers numbers and many classes."""
-    if usable.loss_problem:
+    if usable.loss_problem or usable.unseen_class:
         return LabelProblem.INVALID_LOSS
     total = usable.sums[usable.selection.usable].sum(axis=0)
     is_checked = paired.rules >= SIXTH_RULES and not paired.tally.extent
@@ -179,7 +179,7 @@ def _prove(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
 def _prove_on_labels(test: GateHypotheses, usable: UsableTally) -> tuple[Proof, int]:
     measure, sample = usable.measure, usable.sample
     proof = measure.prove(test, sample.effective)
-    is_doubtful = usable.hides_loss(test) or usable.loses_unweighted
+    is_doubtful = usable.hides_loss(test) or usable.loses_unweighted or usable.unseen_class
     if is_doubtful or usable.tally.ranking_loss > test.margin:
         proof = proof._replace(log_safe=min(proof.log_safe, 0.0))
     if usable.loss_problem:
