@@ -78,8 +78,10 @@ def test_unusable_expression_is_refused(expression, problem):
         MISS,
         lambda label, prediction: np.abs(prediction - label) > 0.1 * label,
         lambda label, prediction: 1 if math.fabs(prediction - label) > 0.1 * label else 0,
+        lambda label, prediction: (prediction - label).abs().gt(0.1 * label),
+        lambda y_pred, y_true: abs(y_pred - y_true) > 0.1 * y_true,
     ],
-    ids=["expression", "arrays", "scalars"],
+    ids=["expression", "arrays", "scalars", "pandas", "prediction first"],
 )
 def test_compare_judges_by_the_loss_instead_of_the_squared_error(loss):
     found = sluice.compare(PRICE, OLD, SPIKY, loss=loss)
@@ -152,6 +154,8 @@ def test_segments_and_days_are_judged():
         (lambda y, p: abs(y - p) * RNG.random(), "random"),
         (lambda y, p: abs(y - p) / np.mean(y), "depends on other rows"),
         (lambda y, p: abs(y - p) < 0.1 * y, "perfect predictions have a higher loss"),
+        (lambda y, p: p / y, "perfect predictions have a higher loss"),
+        ("prediction / label", "perfect predictions have a higher loss"),
         (metrics.mean_absolute_error, "pass the function as `metric`"),
         ("sqrd", "not supported"),
     ],
@@ -203,6 +207,26 @@ def test_shadow_is_judged_by_the_gates_loss(new, phase):
 )
 def test_shadow_judges_classes_and_probabilities(loss):
     assert Rollout(binary(noise=3), gate(loss), CLASSIFY).evidence.verdict is Verdict.HARM
+
+
+@pytest.mark.parametrize(("name", "outcome"), [("fraud", "RolledBack"), ("Fraud", "Shadowing")])
+def test_misspelled_class_cannot_make_a_shadow_safe(name, outcome):
+    """The candidate has fewer errors in all, but misses more of the costly class."""
+    kind, chance = np.random.default_rng(0).random((2, 6000))
+    labels, wrong = np.where(kind < 0.3, [["fraud"], ["ok"]], [["ok"], ["fraud"]]).astype(object)
+    old, new = (
+        np.where(chance < np.where(kind < 0.3, *rates), wrong, labels)
+        for rates in ((0.2, 0.3), (0.35, 0.1))
+    )
+    loss = f"(prediction != label) * (20 if label == '{name}' else 1)"
+    objective = replace(CLASSIFY, positive="ok")
+
+    rollout = Rollout(build_pairs([old, new], labels), gate(loss), objective)
+
+    assert rollout.outcome == outcome
+    assert ("quotes a class" in rollout.findings) == (name == "Fraud")
+    worse = build_pairs([old, np.where(chance < 0.45, wrong, labels)], labels)
+    assert Rollout(worse, gate(loss), objective).evidence.verdict is Verdict.HARM
 
 
 def test_model_that_loses_after_its_promotion_is_undone():

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from inspect import signature
 from statistics import NormalDist
 from typing import Any, Final, NamedTuple
 
@@ -35,6 +36,8 @@ Metrics = dict[str, dict[str, float]]
 _PROBED_ROWS, _DRAWS = 200, 400
 _MIN_ROWS, _MIN_UNITS = 100, 7
 _MARGIN: Final = 0.05
+_MAX_REWARDED: Final = 0.25
+"""The share of the predictions that may have a lower loss than perfect ones."""
 _SCORES: Final = np.array([NormalDist().inv_cdf(one) for one in (0.99, 0.95)])
 """The normal scores of Harm and of Safe, as in the default gates."""
 
@@ -97,10 +100,10 @@ def add_losses(
     if isinstance(loss, str):
         found = _evaluate(RowLoss(loss, objective.positive), rows, objective, inputs)
     else:
-        labels, models = inputs.convert(rows)
-        found = np.stack([_call_loss(loss, labels, one) for one in models[:2]] + [0.0 * places])
+        (labels, models), call = inputs.convert(rows), _order_arguments(loss)
+        found = np.stack([_call_loss(call, labels, one) for one in models[:2]] + [0.0 * places])
         with suppress(InvalidInputError):  # such as the logarithm of a probability of 0
-            found[2] = _call_loss(loss, labels, models[2])
+            found[2] = _call_loss(call, labels, models[2])
     if (is_wrong := ~is_valid(found[:2])).any():
         model, row = np.argwhere(is_wrong)[0]
         labels, models = inputs.convert(rows)
@@ -111,7 +114,8 @@ def add_losses(
             f" {places[row] + 1:,}",
             "define it for every row, such that 0 is the best value",
         )
-    if np.nan_to_num(found[2]).clip(0).sum() > (1 + 1e-9) * found[:2].sum(axis=1).min():
+    perfect = np.nan_to_num(found[2]).clip(0) / (1 + 1e-9)
+    if perfect.sum() > found[:2].sum(axis=1).min() or (perfect > found[:2]).mean() > _MAX_REWARDED:
         raise _refuse("perfect predictions have a higher loss than a model's", TURN_AROUND)
     losses[:, places] = found
     name = loss if isinstance(loss, str) else "function"
@@ -136,6 +140,15 @@ def _evaluate(
     return np.vstack((found, loss.compute(rows.labels, rows.labels, 1.0)))
 
 
+def _order_arguments(function: Function) -> Function:
+    """Pass the prediction first if the names ask for it, as in `loss(y_pred, y_true)`."""
+    with suppress(TypeError, ValueError):
+        first, second, *_ = ("pred" in one.lower() for one in signature(function).parameters)
+        if first and not second:
+            return lambda label, prediction: function(prediction, label)
+    return function
+
+
 def _call_loss(loss: Function, labels: Values, predictions: Values) -> FloatArray:
     """Call the function with arrays if it accepts them, and otherwise for each row."""
     some = np.arange(len(labels))[:: -max(len(labels) // _PROBED_ROWS, 1)]
@@ -156,9 +169,12 @@ def _call_loss(loss: Function, labels: Values, predictions: Values) -> FloatArra
 
 
 def _call_with_arrays(loss: Function, labels: Values, predictions: Values) -> FloatArray | None:
-    try:
-        found = np.asarray(loss(labels.copy(), predictions.copy()), dtype=np.float64)
-    except Exception:  # noqa: BLE001 - a function for scalars can fail on arrays in any way
+    kinds: tuple[Callable[[Values], Any], ...] = np.asarray, pd.Series
+    for kind in kinds:
+        with suppress(Exception):  # a function for scalars can fail on arrays in any way
+            found = np.asarray(loss(kind(labels.copy()), kind(predictions.copy())), np.float64)
+            break
+    else:
         return None
     # A function for scalars can return one truth value, as `str(label) != str(prediction)` does.
     if not found.ndim and np.isfinite(found) and found.item() not in {0, 1}:
@@ -205,7 +221,8 @@ def _judge_metric(options: CompareOptions, table: PairTable, inputs: Inputs) -> 
     assert options.metric
     (labels, models), margin = inputs.convert(table), options.margin or _MARGIN
     name = getattr(options.metric, "__name__", "<lambda>").replace("<lambda>", "custom_metric")
-    measure = partial(_call_metric, options.metric, labels, models)
+    metric = _order_arguments(options.metric)
+    measure = partial(_call_metric, metric, labels, models)
     stable, candidate, perfect = measure(np.arange(len(labels)))
     if not np.allclose(measure(np.arange(len(labels))[::-1]), (stable, candidate, perfect), atol=0):
         raise _refuse("the metric is random, or depends on the order of the rows", "remove that")
@@ -216,7 +233,7 @@ def _judge_metric(options: CompareOptions, table: PairTable, inputs: Inputs) -> 
             " for perfect predictions",
             "use one that is best for perfect predictions, and not 0 for stable",
         )
-    measure = partial(_call_metric, options.metric, labels, models[:2])
+    measure = partial(_call_metric, metric, labels, models[:2])
     loss, widths = sign * (stable - candidate) / abs(stable), []
     for units in _list_units(table):
         old, new = np.array([measure(rows) for rows in _resample(units)]).T
