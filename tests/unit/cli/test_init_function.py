@@ -108,3 +108,24 @@ def test_edited_function_is_new_code_for_retraining(folder):
     after = take_fingerprints(load_project(folder / "sluice.yaml"), folder)
     assert after.code != before.code
     assert after.parameters == before.parameters
+
+
+def test_function_gets_yes_and_no_as_the_strings_that_pandas_reads(folder):
+    rows = (f"{'yes' if n % 2 else 'no'},{n % 5 == 0},{n % 3}\n" for n in range(120))
+    (folder / "ward.csv").write_text("smoker,is_new,ill\n" + "".join(rows))
+    (folder / "ward.py").write_text("def fit(X, y): ...\n")
+
+    project, _ = draft(folder, "ward.py:fit")
+
+    types = {column.name: column.type for column in project.columns}
+    assert (types["smoker"], types["is_new"]) == ("string", "boolean")
+
+
+def test_function_also_gets_a_constant_column_such_as_the_corner_of_an_image(folder):
+    rows = (f"0,{n % 7},{n if n < 3 else ''},{n % 3}\n" for n in range(120))
+    (folder / "ward.csv").write_text("corner,middle,rare,ill\n" + "".join(rows))
+    (folder / "ward.py").write_text("def fit(X, y): ...\n")
+
+    project, _ = draft(folder, "ward.py:fit")
+
+    assert set(project.features.names) == {"corner", "middle"}

@@ -26,7 +26,7 @@ from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.row_time import choose_row_time
 from sluice_components.draft.sample import Sample
-from sluice_components.draft.target import choose_classes, find_target
+from sluice_components.draft.target import choose_classes, find_target, keep_words
 from sluice_components.draft.versions import flag_changed, read_versions, require_same_clock
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -101,13 +101,13 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
             related = link_tables(main, linked, goal.strip(), base, now, known=known)
         profile = (related.main if related else main).profile
         is_typed = choose_type(main.files[0], main.source) is FileType.PARQUET
+        predicted = related.target if related else target
         profile, unused = choose_classes(
-            profile,
-            related.target if related else target,
-            previous_classes,
-            keep=keep_classes,
-            is_typed=is_typed,
+            profile, predicted, previous_classes, keep=keep_classes, is_typed=is_typed
         )
+        if own:
+            settled = {find_target(profile, predicted).name, *(related.added if related else ())}
+            profile = keep_words(profile, settled, is_typed=is_typed)
         draft = draft_project(
             name,
             main.source,

@@ -41,6 +41,9 @@ class OwnInputs:
         column, use = role.column, role.use
         if use is Use.TARGET or column.flaw or column.missing == column.rows:
             return role, None
+        if self.takes == "drafted" and column.distinct == 1 and not column.missing:
+            use = _choose_use(column)  # a network needs every pixel, even a constant one
+            role = Role(column=column, use=use)
         is_wanted = column.name in self.words or self.takes == "all"
         if self.takes == "text":
             is_wanted = column.type is ColumnType.STRING and use in {*_FEATURES, Use.NONE}

@@ -104,13 +104,29 @@ def choose_classes(
     if target.type is not ColumnType.BOOLEAN or not target.example:
         return profile, frozenset()
     words = frozenset(value for value, _ in target.values)
-    is_text = is_typed or target.example.lower() not in {"true", "false"}
-    keep = keep and is_text and len(words) == len(_BOOLEAN_CLASSES)
+    keep = keep and _has_words(target, is_typed=is_typed) and len(words) == len(_BOOLEAN_CLASSES)
     if {*previous} == _BOOLEAN_CLASSES or not (keep or {*previous} == words):
         return profile, words
     as_text = replace(target, type=ColumnType.STRING)
     columns = tuple(as_text if one is target else one for one in profile.columns)
     return replace(profile, columns=columns), _BOOLEAN_CLASSES
+
+
+def keep_words(profile: TableProfile, others: Collection[str], *, is_typed: bool) -> TableProfile:
+    """Read all yes/no columns except `others` as text, because own code compares their words."""
+    columns = tuple(
+        replace(one, type=ColumnType.STRING)
+        if one.name not in others and _has_words(one, is_typed=is_typed)
+        else one
+        for one in profile.columns
+    )
+    return replace(profile, columns=columns)
+
+
+def _has_words(column: ColumnProfile, *, is_typed: bool) -> bool:
+    """Return whether pandas loads a Boolean column as text."""
+    plain = {""} if is_typed else {"", "true", "false"}
+    return column.type is ColumnType.BOOLEAN and column.example.lower() not in plain
 
 
 def set_goal(target: ColumnProfile) -> Goal:
