@@ -167,7 +167,7 @@ def _restore_type(values: "pd.Series[Any]", dtype: Any) -> "pd.Series[Any]":
 
 def call_model(native: Any, method: str, rows: Any) -> NDArray[Any]:
     """Return the result of a method as a matrix, with one row for each prediction."""
-    torch = sys.modules.get("torch")
+    torch, is_single = sys.modules.get("torch"), len(rows) == 1
     if torch and isinstance(native, torch.nn.Module) and method == "__call__":
         dtype = next((one.dtype for one in native.parameters()), torch.float32)
         rows = torch.tensor(rows.to_numpy("float64"), dtype=dtype)
@@ -176,8 +176,11 @@ def call_model(native: Any, method: str, rows: Any) -> NDArray[Any]:
     result = getattr(native, method)(rows)
     if torch and isinstance(result, torch.Tensor):
         result = result.detach().cpu().numpy()
-    values = result if isinstance(result, np.ndarray) else pd.DataFrame(result).to_numpy()
-    return values.reshape(len(values), -1)
+    is_array = isinstance(result, np.ndarray | np.generic)
+    values = np.asarray(result if is_array else pd.DataFrame(result))
+    return values.reshape(
+        1 if is_single else len(values), -1
+    )  # `squeeze` drops a single row's axis
 
 
 class OwnModel(BaseEstimator):  # type: ignore[misc]  # has no types
@@ -260,14 +263,15 @@ class OwnModel(BaseEstimator):  # type: ignore[misc]  # has no types
         spread[:, list(self.places.values())] = found.clip(0, 1)
         return spread
 
-    @available_if(  # type: ignore[untyped-decorator]  # has no types
-        lambda self: (
-            not self.scores
-            and hasattr(self.native, "decision_function")
-            and list(self.places.values()) == list(range(len(self.classes_)))
-        )
-    )
+    def _has_margins(self) -> bool:
+        is_sorted = list(self.places.values()) == list(range(len(self.classes_)))
+        return hasattr(self.native, "decision_function") and is_sorted
+
+    @available_if(lambda self: self.places and not self.scores)  # type: ignore[untyped-decorator]  # has no types
     def decision_function(self, frame: pd.DataFrame) -> NDArray[np.float64]:
-        """Return the margins of a classifier that has no probabilities."""
-        found = self.call("decision_function", frame).astype(np.float64)
-        return found.ravel() if found.shape[1] == 1 else found
+        """Return the margins of a classifier without probabilities, or else 1 for its class."""
+        if self._has_margins():
+            found = self.call("decision_function", frame).astype(np.float64)
+            return found.ravel() if found.shape[1] == 1 else found
+        found = np.where(self.predict(frame)[:, None] == self.classes_, 1.0, -1.0)
+        return found[:, 1] if found.shape[1] == 2 else found  # noqa: PLR2004 - two classes have one margin

@@ -47,7 +47,7 @@ def find_model(result: Any) -> Any:
         InvalidValueError: The result is no model.
     """
     if isinstance(result, tuple):  # such as `return model, score`
-        rest = [one for one in result if not isinstance(one, Number | dict | None)]
+        rest = [one for one in result if not _is_measurement(one)]
         result = rest[0] if len(rest) == 1 else result
     if is_from(result, "onnx"):
         result = result.SerializeToString()
@@ -68,6 +68,12 @@ def find_model(result: Any) -> Any:
             code="NotAnEstimator",
         )
     return result
+
+
+def _is_measurement(value: Any) -> bool:
+    """Return whether a value is a score, a dict of scores, or a history of losses."""
+    parts = value if isinstance(value, list) else [value]
+    return all(isinstance(one, Number | dict | None) for one in parts)
 
 
 def choose_columns(native: Any, inputs: pd.DataFrame) -> list[str] | str:

@@ -8,6 +8,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from sklearn.base import is_classifier
+from sklearn.metrics import roc_auc_score
 from sluice_components.environment import pinned_requirements
 from sluice_components.errors import OwnCodeError
 from sluice_components.model_file import dump_model
@@ -120,6 +121,30 @@ def test_encoded_classes_are_decoded_with_a_warning():
 
     assert (found.model.predict(INPUTS) == ROWS.kind).mean() > 0.95
     assert "sorted order" in found.warnings[0]
+
+
+def test_model_that_predicts_only_classes_ranks_rows_by_them():
+    source = "def fit(X, y): return lambda rows: np.where(rows.a > 0, 'high', 'low')"
+
+    found = fit(source, "kind").model
+
+    assert roc_auc_score(ROWS.kind, found.decision_function(INPUTS)) == 1
+    assert not hasattr(found, "predict_proba")
+
+
+@pytest.mark.parametrize(
+    ("target", "scores"), [("price", "rows[['a']]"), ("flag", "np.c_[-rows.a, rows.a]")]
+)
+def test_squeezed_result_predicts_a_single_row(target, scores):
+    found = fit(f"def fit(X, y): return lambda rows: np.asarray({scores}).squeeze()", target).model
+
+    assert found.predict(INPUTS[:1]) == found.predict(INPUTS)[:1]
+
+
+def test_history_of_losses_beside_the_model_is_ignored():
+    found = fit("def fit(X, y): return LinearRegression().fit(X, y), [0.4, 0.2]").model
+
+    assert len(found.predict(INPUTS)) == len(INPUTS)
 
 
 def test_champion_is_fitted_again_with_its_weights():
