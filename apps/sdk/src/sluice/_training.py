@@ -67,6 +67,14 @@ class Training(ClientBase):
                 hint="pass one, such as a Pipeline that also encodes the columns",
                 code="ConflictingArguments",
             )
+        if not isinstance(loss, str | None):
+            raise InvalidInputError(
+                "`loss` must be a string, because rollouts also use it and never run your code",
+                hint="write it as an expression of `label` and `prediction` or `probability`, such"
+                ' as loss="abs(prediction - label) > 0.1 * label". Only `sluice.compare` accepts a'
+                " function",
+                code="InvalidType",
+            )
         if estimator is not None:
             if "estimator" in changes:
                 raise InvalidInputError(
@@ -94,7 +102,7 @@ class Training(ClientBase):
             costs=None if costs is None else require_mapping(costs, "costs"),
             capacity=to_plain(capacity, "capacity"),
             weight=to_plain(weight, "weight"),
-            loss=to_plain(loss, "loss"),
+            loss=loss,
             threshold=to_plain(threshold, "threshold"),
             own=own,
         )
