@@ -154,6 +154,18 @@ def use_key(secret, key):
     return {"env": [{"name": "A", "valueFrom": {"secretKeyRef": {"name": secret, "key": key}}}]}
 
 
+def test_runs_are_admitted_with_what_the_chart_tells_steps_to_use():
+    store = 'seldon.featureStore.existingSecret="own-store"'
+    settings = (
+        'training.settings={"secret": "keys", "signing_secret": "pem", "service_account": "sa"}'
+    )
+    objects = rendered(profile("kind", store, settings))
+    policies = (one for one in objects if one["kind"] == "ValidatingAdmissionPolicy")
+    (spec,) = (one["spec"] for one in policies if ".runs." in one["metadata"]["name"])
+    assert {"own-store/url", "keys", "pem"} <= {*yaml.safe_load(spec["variables"][0]["expression"])}
+    assert '"sa"' in spec["validations"][1]["expression"]
+
+
 def test_a_run_that_a_step_starts_gets_only_the_secrets_of_steps(control_plane, namespace):
     objects = rendered(profile("kind", 'kfp.runner.secrets=["shop/password"]'), namespace)
     kinds = ("ValidatingAdmissionPolicy", "ServiceAccount", "Role")

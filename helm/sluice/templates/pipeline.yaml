@@ -52,3 +52,9 @@ data:
   {{- with .Values.training.uploads | default (and .Values.mlflow.enabled (printf "s3://%s/sources" .Values.mlflow.artifacts.bucket)) }}
   uploads: {{ . | quote }}
   {{- end }}
+{{- /* Go ignores an empty redefinition of a template. */ -}}
+{{- define "kfp.ownAdmission" }}{{ "" }}{{ end }}
+{{- with .Subcharts.kfp }}
+---
+{{- include "kfp.admission" (list . (mergeOverwrite $settings $.Values.training.settings)) }}
+{{- end }}
