@@ -171,3 +171,23 @@ def test_large_table_is_sampled_without_the_option(monkeypatch):
     why = sluice.compare(rows, **ROLES).why
     assert (why.rows, why.notes[-1]) == (2000, "These figures are from one in 3 rows.")
     assert rows.iloc[[*why.findings[0].examples]].eval("old == y == 'c' != new").all()
+
+
+@pytest.mark.parametrize("has_scores", [False, True])
+def test_column_with_a_models_error_is_not_a_finding(has_scores):
+    rows = build_rows(lambda rows: rows.index % 5 == 0)
+    error = rows["new"] != rows["y"]
+    if has_scores:
+        y = rows["y"] < "e"
+        old, new = ((0.1 + 0.8 * (rows[one] < "e") + rows["age"] / 1000) for one in ("old", "new"))
+        rows, error = rows.assign(y=y.astype(int), old=old, new=new), abs(new - y)
+    found = explain(rows.assign(error=error, right=1 - error))
+    assert (found.explanation, found.why.is_even) == ((), True)
+
+
+def test_input_is_a_finding_even_if_it_has_all_errors_of_both_models():
+    rows = build_rows(lambda rows: rows["age"] < 0).assign(vip=lambda rows: rows["age"] < 30)
+    found = explain(
+        rows.assign(old=rows["y"], new=rows["y"].mask(rows["vip"], "z")).drop(columns="age")
+    )
+    assert found.explanation[0].columns == ("vip",)

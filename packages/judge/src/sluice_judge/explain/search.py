@@ -115,6 +115,9 @@ def _bin_columns(rows: LossRows, skipped: list[str]) -> Iterator[BinnedColumn]:
     elif labels is not None and rows.predictions is not None:
         errors = (rows.predictions - labels)[::step]
         outcomes += [errors, np.abs(errors), np.square(errors)]
+    # If stable loses only where the candidate does, an input can be the cause of all errors.
+    if rows.is_candidate is None and (rows.losses[0] > rows.losses[1]).any():
+        outcomes += [*rows.losses[:, ::step], *np.sqrt(np.abs(rows.losses[:, ::step]))]
     for name, values in rows.inputs:
         if isinstance(values, Categories) or values.dtype.kind != "f":
             categories = conditions.encode(values)
