@@ -109,7 +109,7 @@ def claimed(pod: dict[str, list[dict[str, object]]]) -> list[dict[str, object]]:
     wanted = {
         mount["name"]
         for container in pod["containers"]
-        for mount in container["volumeMounts"]  # type: ignore[attr-defined]
+        for mount in container.get("volumeMounts", ())  # type: ignore[attr-defined]
     }
     return [{"name": name, "emptyDir": {}} for name in sorted(wanted - there)]
 
