@@ -117,8 +117,8 @@ def test_function_gets_yes_and_no_as_the_strings_that_pandas_reads(folder):
 
     project, _ = draft(folder, "ward.py:fit")
 
-    types = {column.name: column.type for column in project.columns}
-    assert (types["smoker"], types["is_new"]) == ("string", "boolean")
+    assert project.estimator.dtypes == {"smoker": "str[no/yes]"}
+    assert {one.name: one.type for one in project.columns}["smoker"] == "boolean"
 
 
 def test_function_also_gets_a_constant_column_such_as_the_corner_of_an_image(folder):

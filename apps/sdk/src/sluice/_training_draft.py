@@ -38,6 +38,8 @@ def draft_request(
     draft = (
         _infer(data, request, workspace, target) if isinstance(data, Table) else read_draft(data)
     )
+    if draft.words:
+        changes["estimator"] = draft.add_words(changes["estimator"])
     sections = {**parse_draft(draft).values, **changes}
     if request.threshold is not None and isinstance(sections.get("target"), dict):
         changes["target"] = sections["target"] | {"threshold": request.threshold}

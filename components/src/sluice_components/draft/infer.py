@@ -26,7 +26,7 @@ from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
 from sluice_components.draft.row_time import choose_row_time
 from sluice_components.draft.sample import Sample
-from sluice_components.draft.target import choose_classes, find_target, keep_words
+from sluice_components.draft.target import choose_classes, find_target, list_boolean_words
 from sluice_components.draft.versions import flag_changed, read_versions, require_same_clock
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -105,9 +105,6 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         profile, unused = choose_classes(
             profile, predicted, previous_classes, keep=keep_classes, is_typed=is_typed
         )
-        if own:
-            settled = {find_target(profile, predicted).name, *(related.added if related else ())}
-            profile = keep_words(profile, settled, is_typed=is_typed)
         draft = draft_project(
             name,
             main.source,
@@ -121,7 +118,11 @@ def infer_project(  # noqa: PLR0913 - the options of `sluice init`
         )
         text, repeats = (draft.text, []) if source.changes else group_by_key(draft.text, main, base)
     return replace(
-        draft, text=text, findings=(*draft.findings, *warnings, *repeats), other_classes=unused
+        draft,
+        text=text,
+        findings=(*draft.findings, *warnings, *repeats),
+        other_classes=unused,
+        words=list_boolean_words(profile, is_typed=is_typed) if own else {},
     )
 
 

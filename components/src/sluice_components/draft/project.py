@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
@@ -66,6 +66,15 @@ class Draft:
     """The name of the user's file that has exactly this text, if there is one."""
     other_classes: frozenset[str] = frozenset()
     """For a target such as yes/no, the classes that were not chosen: its words, or 0 and 1."""
+    words: Mapping[str, str] = field(default_factory=dict)
+    """The words, such as `No/Yes`, in which own code expects each Boolean column."""
+
+    def add_words(self, estimator: Mapping[str, Any]) -> dict[str, Any]:
+        """Return an `estimator` section whose function gets these words instead of Booleans."""
+        dtypes = dict(estimator.get("dtypes", {}))
+        for name, words in self.words.items():
+            dtypes[name] = f"{'category' if name in dtypes else 'str'}[{words}]"
+        return {**estimator, "dtypes": dtypes} if dtypes else dict(estimator)
 
 
 def draft_project(  # noqa: PLR0913 - the options of `sluice init`

@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from difflib import get_close_matches
 from typing import Final
 
+from sluice_base.labels import FALSE, TRUE
 from sluice_base.text import Text
 from sluice_package.schema import ColumnType
 
@@ -112,15 +113,17 @@ def choose_classes(
     return replace(profile, columns=columns), _BOOLEAN_CLASSES
 
 
-def keep_words(profile: TableProfile, others: Collection[str], *, is_typed: bool) -> TableProfile:
-    """Read all yes/no columns except `others` as text, because own code compares their words."""
-    columns = tuple(
-        replace(one, type=ColumnType.STRING)
-        if one.name not in others and _has_words(one, is_typed=is_typed)
-        else one
+def list_boolean_words(profile: TableProfile, *, is_typed: bool) -> dict[str, str]:
+    """Return the words, such as `No/Yes`, of each Boolean column that pandas loads as text."""
+
+    def choose(column: ColumnProfile, words: Collection[str], default: str) -> str:
+        return next((value for value, _ in column.values if value.lower() in words), default)
+
+    return {
+        one.name: f"{choose(one, FALSE, 'no')}/{choose(one, TRUE, 'yes')}"
         for one in profile.columns
-    )
-    return replace(profile, columns=columns)
+        if _has_words(one, is_typed=is_typed)
+    }
 
 
 def _has_words(column: ColumnProfile, *, is_typed: bool) -> bool:

@@ -150,6 +150,8 @@ def restore_types(frame: pd.DataFrame, dtypes: Mapping[str, Any]) -> pd.DataFram
 
 
 def _restore_type(values: "pd.Series[Any]", dtype: Any) -> "pd.Series[Any]":
+    if isinstance(dtype, tuple):  # the words for false and true, and their type
+        return _restore_type(values.astype("float64").map(dict(enumerate(dtype[0]))), dtype[1])
     if isinstance(dtype, list):  # whether it is ordered, and the categories
         codes = pd.Index(dtype[1]).get_indexer(pd.Index(values.astype(object)))
         return pd.Series(pd.Categorical.from_codes(codes, dtype[1], dtype[0]), values.index)

@@ -39,6 +39,8 @@ _UNSEEDED: Final = re.compile(r"\b(default_rng|RandomState|Random)\((None)?\)")
 _TABLE: Final = re.compile(
     r".+\.(csv|tsv|parquet|pq|feather|arrow|jsonl|xlsx?|avro|db|sqlite3?|duckdb)(\.\w{2,3})?"
 )
+_WORDS: Final = re.compile(r"(str|category)\[(.+)/(.+)\]")
+"""The type of a Boolean column that the function gets as words, such as `str[No/Yes]`."""
 _NO_ROWS: Final = object()
 _GUARDED: Final[list[Path]] = []
 """The folder of the function that is running, if there is one."""
@@ -130,6 +132,9 @@ def _train(
 
 def _choose_dtype(values: "pd.Series[Any]", stated: str | tuple[Any, ...] | None) -> Any:
     """Return the stated type, or the one that pandas gives such a column when it reads a file."""
+    if found := _WORDS.fullmatch(str(stated)):
+        kind, *words = found.groups()
+        return words, [False, sorted(words)] if kind == "category" else kind
     if stated == "category":
         return [False, sorted(values.dropna().unique().tolist())]
     if stated:

@@ -147,6 +147,24 @@ def test_history_of_losses_beside_the_model_is_ignored():
     assert len(found.predict(INPUTS)) == len(INPUTS)
 
 
+@pytest.mark.parametrize("dtype", ["str", "category"])
+def test_boolean_column_is_passed_in_its_words(dtype):
+    source = f"""
+def fit(X, y):
+    assert X.flag.dtype == {dtype!r} and set(X.flag) == {{"No", "Yes"}}
+    return lambda rows: (rows.flag == "Yes") * 1.0
+"""
+    function = {"function": "team.fit", "files": {"team.py": source}}
+    estimator = Estimator(function=function, dtypes={"flag": f"{dtype}[No/Yes]"})
+    rows, features = ROWS.astype({"flag": bool}), Features(numeric=("flag",))
+
+    found = train(
+        rows, features=features, target="price", estimator=estimator, seed=3, task="regression"
+    )
+
+    assert (found.model.predict(select_inputs(rows, ["flag"])) == ROWS.flag).all()
+
+
 def test_champion_is_fitted_again_with_its_weights():
     model = fit("def fit(): return LinearRegression()", sample_weight="w").model
     rows = ROWS[:100]

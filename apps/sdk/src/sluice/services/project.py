@@ -147,7 +147,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     if main.avro_schema and is_schema_file(path := source["avro_schema"]):
         stated = write_value(os.path.relpath(path, file.parent))
         text = text.replace(write_value(main.avro_schema), stated)
-    write_project_file(file, script.insert(text) if script else text)
+    write_project_file(file, script.insert(text, draft) if script else text)
     notes = script.save(file) if script else []
     load_project(file)
     return [*draft.findings, *notes]

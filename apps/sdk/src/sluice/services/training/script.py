@@ -9,6 +9,7 @@ from typing import Final, Self
 from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
 from sluice_components.draft.own_inputs import OwnInputs
+from sluice_components.draft.project import Draft
 from sluice_components.errors import ProjectError
 from sluice_components.own_code.call import write_files
 from sluice_components.own_code.finder import ModuleFinder
@@ -78,9 +79,9 @@ class Script:
         """What the code shows about its columns."""
         return OwnInputs(words=list_words(self.code.prune().files))
 
-    def insert(self, text: str) -> str:
+    def insert(self, text: str, draft: Draft) -> str:
         """Return a drafted project file with the function as its estimator."""
-        section = {"function": self.code.function}
+        section = draft.add_words({"function": self.code.function})
         return change_sections(text, parse_document(text, FILE), {"estimator": section})
 
     def save(self, project: Path) -> list[str]:
