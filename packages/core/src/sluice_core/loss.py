@@ -185,7 +185,7 @@ class RowLoss:
         labels = np.array([*quoted, "another class"] if quoted else _PROBES)
         try:
             losses = self.compute(labels, np.tile(labels[:, None], len(labels)), np.nan)
-        except (InvalidExpression, KeyError, TypeError, OverflowError):
+        except (InvalidExpression, AttributeError, KeyError, TypeError, ValueError, OverflowError):
             raise refuse_loss(f"{self.expression!r} is not supported", _SYNTAX) from None
         if not (self.uses("label") and (self.uses("prediction") or self.uses("probability"))):
             raise refuse_loss("must use label, and prediction or probability", "add what it lacks")
