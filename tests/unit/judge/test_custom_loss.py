@@ -52,6 +52,8 @@ def test_expression_is_computed_for_each_row(expression, expected):
     [
         ("open('labels.csv').read() == label != prediction", "not supported"),
         ("label.size + prediction", "not supported"),
+        ("abs(prediction - label) + max", "not supported"),
+        ("prediction - label + b'x'", "not supported"),
         ("prediction - label[0]", "not supported"),
         ("abs(label, prediction)", "not supported"),
         ("[label for _ in prediction]", "not supported"),
