@@ -24,6 +24,7 @@ from sluice_ledger.audit.log_file import export_pages
 from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.batch import digest_user
 from sluice_ledger.postgres.store import PostgresLedger
+from sluice_operator.local_mode.migration import migrate
 from sluice_operator.rollout.replay import status_to_json
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import STORE_VARIABLE, read_interpreters
@@ -163,4 +164,6 @@ def test_a_revision_stays_on_the_package_whose_digest_was_recorded(tmp_path, pac
         pytest.skip("this release keeps the digests in the status")
     laptop = LabelledLaptop.at(tmp_path / "home").wants("1").until(Phase.HEALTHY)
     shutil.copytree(tmp_path / "environment/digests", laptop.home.root / "digests")
+    migrate(laptop.home)  # as `sluice up` does
+    laptop.restart()
     assert laptop.run(6).status.routing.pin(laptop.status.stable).digest == package.digest

@@ -51,6 +51,7 @@ NO_PATH = re.compile(
     r"sluice_judge/|sluice_ledger/(?!server/logs)"  # the intake itself
     r"|sluice_client/v2.py"  # another class of that name
     r"|sluice/services/labels/ledger_frames.py"  # an export without a verdict
+    r"|sluice_operator/evidence/explained_rows.py"  # it explains a verdict, and changes none
 )
 
 

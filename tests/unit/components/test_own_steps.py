@@ -254,3 +254,24 @@ def test_only_true_accepts_a_model(tmp_path, evaluation, body, code):
         check(tmp_path, evaluation, body)
 
     assert raised.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("test", "is_refused"),
+    [
+        ("rows.smoker != 'yes'", True),
+        ("~rows['smoker'].isin(['Yes', 'Y'])", True),
+        ("rows.smoker.map({'yes': 1, 'no': 0}).isna()", True),
+        ("rows.carrier != ' AA'", True),
+        ("rows.smoker.isin([True, 'yes'])", False),
+        ("rows.carrier != 'no'", False),
+    ],
+)
+def test_a_comparison_with_text_that_was_parsed_is_refused(tmp_path, test, is_refused):
+    rows, body = ROWS.assign(smoker=ROWS.hour > 9), f"return rows[{test}]"
+    if not is_refused:
+        assert len(run(tmp_path, body, rows))
+        return
+    with pytest.raises(OwnCodeError, match=r"own.py:6 compares '\w+' with") as error:
+        run(tmp_path, body, rows)
+    assert error.value.code == "ComparisonNeverMatches"

@@ -35,6 +35,7 @@ from sluice_package.errors import PackageError
 from sluice_package.imported.own_modules import OwnModules
 
 from sluice_components.errors import OwnCodeError
+from sluice_components.own_code.comparisons import list_mismatches
 
 _GRACE_SECONDS: Final = 10
 """A step whose function ignores the timeout, as native code does, exits this much later."""
@@ -60,6 +61,7 @@ class _Code(Protocol):
     def libraries(self) -> tuple[str, ...]: ...
     @property
     def timeout(self) -> timedelta: ...
+    def prune(self) -> "_Code": ...
 
 
 class _TimeoutSignal(BaseException):
@@ -88,8 +90,11 @@ class LoadedFunction:
         """Call the function with copies of all tables and arrays, and with seeded generators.
 
         Raises:
-            OwnCodeError: The function raised an exception, exited or timed out.
+            OwnCodeError: The function failed or timed out, or expects text that was parsed.
         """
+        if arguments and isinstance(arguments[0], pd.DataFrame):
+            for problem, hint in list_mismatches(self.code.prune().files, arguments[0]):
+                raise self.build_error(problem, hint=hint, code="ComparisonNeverMatches")
         tables = (one for one in (*arguments, *named.values()) if isinstance(one, pd.DataFrame))
         is_personal = any(one.attrs.get("personal") for one in tables)
         copies = [*map(_copy, arguments)], {name: _copy(one) for name, one in named.items()}

@@ -75,7 +75,7 @@ class Estimator(Section):
     )
     """With `function`: the pandas type of a feature, such as `category` or `float32`.
 
-    A list stands for ordered categories.
+    A list stands for ordered categories, and `str[No/Yes]` for the words of a Boolean column.
     """
 
     @property
