@@ -89,7 +89,8 @@ def test_each_host_leads_to_a_service_whose_pods_admit_the_proxy() -> None:
         (end,) = one["load_assignment"]["endpoints"][0]["lb_endpoints"]
         target = end["endpoint"]["address"]["socket_address"]
         service = named(objects, "Service", target["address"])["spec"]
-        assert [port["port"] for port in service["ports"]] == [target["port_value"]]
+        ports = [port["port"] for port in service["ports"] if port.get("name") != "publisher"]
+        assert ports == [target["port_value"]]
         if one["name"] != "predictions":
             policy = named(objects, "NetworkPolicy", f"sluice-front-{one['name']}")["spec"]
             pod = named(objects, "Deployment", target["address"])["spec"]["template"]["spec"]

@@ -48,7 +48,8 @@ def test_a_repository_that_includes_its_registry_is_unchanged(repository):
 
 @pytest.mark.parametrize(("address", "host"), [("fd00::4", "::"), ("10.244.0.4", "0.0.0.0")])
 def test_with_ipv6_mlflow_listens_on_the_family_of_its_pod(address, host, tmp_path):
-    (server,) = dict(pods(rendered(ADAPTED)))["Deployment sluice-mlflow"]["containers"]
+    server, publisher = dict(pods(rendered(ADAPTED)))["Deployment sluice-mlflow"]["containers"]
+    assert publisher["args"] == ["::", "5001"]  # this address also accepts IPv4
     (tmp_path / "mlflow").symlink_to("/bin/echo")
     environment = {"PATH": f"{tmp_path}:/bin", "POD_IP": address}
     command = [*server["command"], *server["args"]]

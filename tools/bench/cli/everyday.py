@@ -147,7 +147,10 @@ def run_case(case: Case, folder: Path, runs: int, before: Path | None) -> dict[s
         case.prepare()
         shutil.copytree(work, prepared, symlinks=True)
     command = [SLUICE, *case.command.split()]
-    programs = {"script": ([sys.executable, "-c", case.script], {}), "now": (command, {})}
+    programs: dict[str, tuple[list[str], dict[str, str]]] = {
+        "script": ([sys.executable, "-c", case.script], {}),
+        "now": (command, {}),
+    }
     if before:
         sources = (one for depth in ("*/src", "*/*/src") for one in before.glob(depth))
         programs["before"] = (command, {"PYTHONPATH": os.pathsep.join(map(str, sources))})

@@ -331,7 +331,7 @@ def get_desired_weight(view: RolloutView, role: str) -> int:
 
 def find_condition(view: RolloutView, kind: str) -> dict[str, Any]:
     """Return the condition of a type, which is empty if the deployment has none."""
-    return next((one for one in view["conditions"] if one["type"] == kind), {})
+    return next((one for one in view.get("conditions", ()) if one["type"] == kind), {})
 
 
 def list_awaited_gates(view: RolloutView) -> list[str]:
