@@ -117,17 +117,17 @@ class Table:
 
 def find_with_sluice(x: pd.DataFrame, y: Any, predictions: Any, losses: Any) -> Any:
     """Evaluate the text of the first finding, so that its wording is checked too."""
-    inputs = ((name, x[name].to_numpy()) for name in x)
+    inputs = ((name, x[name].to_numpy()) for name in x.columns)
     rows = LossRows(losses=losses, measure="", inputs=inputs, labels=y, predictions=predictions)
     if not (findings := explain_loss(rows).findings):
         return None
     where = findings[0].where.replace(" = ", " == ").replace(" is missing", ".isna()")
-    return x.assign(label=y).eval(where, engine="python").to_numpy()
+    return np.asarray(x.assign(label=y).eval(where, engine="python"))
 
 
 def _bin(x: pd.DataFrame, y: Any) -> pd.DataFrame:
     """Give the rivals deciles, a category for missing values, and the class."""
-    many = [name for name in x if x[name].dtype == float and x[name].nunique() > 10]
+    many = [name for name in x.columns if x[name].dtype == float and x[name].nunique() > 10]
     x = x.assign(**{name: pd.qcut(x[name], 10, duplicates="drop") for name in many})
     x = x if y.dtype == float else x.assign(label=y)
     return x.apply(lambda column: pd.factorize(column)[0])
