@@ -210,8 +210,9 @@ governance: environments parts ## Test a high-risk model from pull request to pr
 	tools/node/node build network-policies
 	$(RUN) pytest tests/e2e/test_stack_governance.py
 
-refits: environments parts ## Test three routine refits and a broken run on the node
+refits: environments parts ## Test routine refits, a broken run, and scheduled retraining with own code on the node
 	$(RUN) pytest tests/e2e/test_stack_refits.py
+	$(RUN) pytest tests/e2e/test_stack_own_code.py
 
 library-upgrade: environments parts ## Test a rollout between two library generations on the node; also needs Podman
 	$(RUN) pytest tests/e2e/test_stack_environments.py

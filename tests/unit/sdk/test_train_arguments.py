@@ -117,7 +117,7 @@ def test_a_file_and_its_data_frame_have_the_same_classes(cells, classes, tmp_pat
         ("sluice.yaml", {}, "ConflictingArguments", "`target`"),
         (ROWS, {"params": [1]}, "InvalidType", "`params`"),
         (ROWS, {"params": {"C": np.inf}}, "InvalidType", "params.C"),
-        (ROWS, {"loss": lambda label, _: label}, "InvalidType", "as an expression"),
+        (ROWS, {"loss": lambda label, _: round(label)}, "InvalidLoss", "as an expression"),
         (ROWS, {"estimator": 3}, "InvalidType", "Pipeline"),
         (ROWS, {"sample_weight": "age"}, "ConflictingArguments", "`sample_weight`"),
         (ROWS, {"estimator": "a.B", "config": {"estimator": {}}}, "ConflictingArguments", "both"),

@@ -1,6 +1,6 @@
 """Training and runs."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
@@ -32,7 +32,7 @@ class Training(ClientBase):
         costs: Mapping[str, float] | None = None,
         capacity: float | None = None,
         weight: str | None = None,
-        loss: str | None = None,
+        loss: str | Callable[[Any, Any], Any] | None = None,
         threshold: float | str | None = None,
         estimator: Any = None,
         sample_weight: Any = None,
@@ -68,13 +68,9 @@ class Training(ClientBase):
                 code="ConflictingArguments",
             )
         if not isinstance(loss, str | None):
-            raise InvalidInputError(
-                "`loss` must be a string, because rollouts also use it and never run your code",
-                hint="write it as an expression of `label` and `prediction` or `probability`, such"
-                ' as loss="abs(prediction - label) > 0.1 * label". Only `sluice.compare` accepts a'
-                " function",
-                code="InvalidType",
-            )
+            from sluice.services.compare.loss_expression import write_expression
+
+            loss = write_expression(loss)
         if estimator is not None:
             if "estimator" in changes:
                 raise InvalidInputError(
@@ -217,7 +213,7 @@ def train(
     costs: Mapping[str, float] | None = None,
     capacity: float | None = None,
     weight: str | None = None,
-    loss: str | None = None,
+    loss: str | Callable[[Any, Any], Any] | None = None,
     threshold: float | str | None = None,
     estimator: Any = None,
     sample_weight: Any = None,
@@ -243,9 +239,9 @@ def train(
             table, the threshold then minimizes them, and the objective defaults to `detect`.
         capacity: The share of top-scoring rows that you act on, such as 0.01.
         weight: The column by which comparisons weight each row. It requires `objective`.
-        loss: Your own loss of one row, as an expression such as
-            `abs(prediction - label) > 0.1 * label`. It decides tuning, acceptance and the champion
-            comparison.
+        loss: Your own loss of one row, as a function of the label and the prediction, or as an
+            expression such as `abs(prediction - label) > 0.1 * label`. It decides tuning,
+            acceptance and the champion comparison.
         threshold: The probability from which the positive class is predicted, or `"auto"` to choose
             it by cross-validation. For a table with a rare class, `"auto"` is the default.
         estimator: A classifier or regressor such as `RandomForestClassifier(max_depth=8)`, or the

@@ -5,7 +5,6 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from inspect import signature
 from statistics import NormalDist
 from typing import Any, Final, NamedTuple
 
@@ -29,9 +28,9 @@ from sluice_judge.tables import PairTable
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.column import Column
+from sluice.services.compare.loss_expression import Function, order_arguments
 from sluice.services.compare.options import CompareOptions
 
-Function = Callable[[Any, Any], Any]
 Metrics = dict[str, dict[str, float]]
 _PROBED_ROWS, _DRAWS = 200, 400
 _MIN_ROWS, _MIN_UNITS = 100, 7
@@ -100,7 +99,7 @@ def add_losses(
     if isinstance(loss, str):
         found = _evaluate(RowLoss(loss, objective.positive), rows, objective, inputs)
     else:
-        (labels, models), call = inputs.convert(rows), _order_arguments(loss)
+        (labels, models), call = inputs.convert(rows), order_arguments(loss)
         found = np.stack([_call_loss(call, labels, one) for one in models[:2]] + [0.0 * places])
         with suppress(InvalidInputError):  # such as the logarithm of a probability of 0
             found[2] = _call_loss(call, labels, models[2])
@@ -138,15 +137,6 @@ def _evaluate(
         raise _refuse("the loss uses `probability`, but the models have no probabilities", hint)
     found = loss.compute(rows.labels, rows.predictions, rows.confidences)
     return np.vstack((found, loss.compute(rows.labels, rows.labels, 1.0)))
-
-
-def _order_arguments(function: Function) -> Function:
-    """Pass the prediction first if the names ask for it, as in `loss(y_pred, y_true)`."""
-    with suppress(TypeError, ValueError):
-        first, second, *_ = ("pred" in one.lower() for one in signature(function).parameters)
-        if first and not second:
-            return lambda label, prediction: function(prediction, label)
-    return function
 
 
 def _call_loss(loss: Function, labels: Values, predictions: Values) -> FloatArray:
@@ -221,7 +211,7 @@ def _judge_metric(options: CompareOptions, table: PairTable, inputs: Inputs) -> 
     assert options.metric
     (labels, models), margin = inputs.convert(table), options.margin or _MARGIN
     name = getattr(options.metric, "__name__", "<lambda>").replace("<lambda>", "custom_metric")
-    metric = _order_arguments(options.metric)
+    metric = order_arguments(options.metric)
     measure = partial(_call_metric, metric, labels, models)
     stable, candidate, perfect = measure(np.arange(len(labels)))
     if not np.allclose(measure(np.arange(len(labels))[::-1]), (stable, candidate, perfect), atol=0):
