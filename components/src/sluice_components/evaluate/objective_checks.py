@@ -180,7 +180,8 @@ def check_beats_constant(
     state, remedy = CheckState.FAILED, _IMPROVE
     said, is_rare = one.said, False
     if objective.goal is Goal.DETECT and isinstance(said, Predictions):
-        is_rare = (said.truth == said.classes.index(str(objective.positive))).sum() < MIN_POSITIVES
+        is_positive = said.truth == said.classes.index(str(objective.positive))
+        is_rare = int(is_positive.sum()) < MIN_POSITIVES
     if is_rare:
         state, remedy = CheckState.WARNING, "hold out more rows of the rare class"
     reason = f"the model is worse than a constant on its objective: {defeat}; {remedy}"

@@ -34,7 +34,7 @@ def _list_comparisons(tree: ast.AST) -> Iterator[tuple[int, str, list[object]]]:
                 pass
             case ast.Call(
                 func=ast.Attribute(value=column, attr="isin" | "map"),
-                args=[ast.List(elts=others) | ast.Tuple(elts=others) | ast.Dict(keys=others)],  # type: ignore[assignment]  # a key can be None
+                args=[ast.List(elts=others) | ast.Tuple(elts=others) | ast.Dict(keys=others)],
             ):
                 pass
             case _:
@@ -42,3 +42,5 @@ def _list_comparisons(tree: ast.AST) -> Iterator[tuple[int, str, list[object]]]:
         match column:
             case ast.Attribute(attr=name) | ast.Subscript(slice=ast.Constant(value=str(name))):
                 yield node.lineno, name, [getattr(one, "value", None) for one in others]
+            case _:
+                pass

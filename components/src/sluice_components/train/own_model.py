@@ -273,7 +273,7 @@ class OwnModel(BaseEstimator):  # type: ignore[misc]  # has no types
     def decision_function(self, frame: pd.DataFrame) -> NDArray[np.float64]:
         """Return the margins of a classifier without probabilities, or else 1 for its class."""
         if self._has_margins():
-            found = self.call("decision_function", frame).astype(np.float64)
+            found: NDArray[np.float64] = self.call("decision_function", frame).astype(np.float64)
             return found.ravel() if found.shape[1] == 1 else found
         found = np.where(self.predict(frame)[:, None] == self.classes_, 1.0, -1.0)
         return found[:, 1] if found.shape[1] == 2 else found  # noqa: PLR2004 - two classes have one margin

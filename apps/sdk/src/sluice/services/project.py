@@ -25,6 +25,7 @@ from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 if TYPE_CHECKING:
     from sluice_components.draft.forecast import Forecast
     from sluice_components.draft.own_inputs import OwnInputs
+    from sluice_components.draft.project import Draft
 
 
 class Script(Protocol):
@@ -34,7 +35,7 @@ class Script(Protocol):
     def inputs(self) -> "OwnInputs":
         """What its code shows about the columns."""
 
-    def insert(self, text: str) -> str:
+    def insert(self, text: str, draft: "Draft") -> str:
         """Return a project file with the function as its estimator."""
 
     def save(self, project: Path) -> list[str]:
