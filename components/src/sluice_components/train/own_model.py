@@ -276,4 +276,4 @@ class OwnModel(BaseEstimator):  # type: ignore[misc]  # has no types
             found: NDArray[np.float64] = self.call("decision_function", frame).astype(np.float64)
             return found.ravel() if found.shape[1] == 1 else found
         found = np.where(self.predict(frame)[:, None] == self.classes_, 1.0, -1.0)
-        return found[:, 1] if found.shape[1] == 2 else found  # noqa: PLR2004 - two classes have one margin
+        return np.asarray(found[:, 1] if found.shape[1] == 2 else found)  # noqa: PLR2004 - two classes have one margin
