@@ -30,7 +30,7 @@ class TaskArguments(NamedTuple):
     project: dict[str, Any]
     refit: dict[str, Any]
     recipe: dict[str, Any]
-    """The project without the own code that `evaluate` does not depend on."""
+    """The project without the own code and the serving test, which `evaluate` does not use."""
 
     def format_history(self) -> dict[str, Any]:
         """Return the arguments with which `evaluate` also validates at rolling origins.
@@ -108,6 +108,8 @@ def _describe_recipe(project: Project) -> dict[str, Any]:
     whole = as_parameter(project)
     whole.get("checks", {}).pop("own", None)
     whole.pop("steps", None)
+    whole.pop("serving_test", None)
+    whole["acceptance"] = _list_rules(project, on_serving=False)
     if steps := [one for one in project.steps if one.after != "evaluate"]:
         whole["steps"] = [as_parameter(one) | {"files": one.normalize_files()} for one in steps]
     if function := project.estimator.function:
