@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_schema
 from sluice_core.api.load import parse
 from sluice_core.errors import SpecError
-from support.admission.corpus import CASES, COST
+from support.admission.corpus import CASES, COST, CUSTOM
 from support.admission.objects import (
     BEST,
     COUNTERS,
@@ -93,6 +93,7 @@ CANARY = deployment(
         SHIFT | {"role": "Observe", "answer": "Confidence"},
         MISSED_PAIRS
         | {"role": "Observe", "margin": "2.5", "error": {"marginUnit": "Target", "highest": "60"}},
+        CUSTOM | {"role": "Observe"},
         COST
         | {
             "positive": "1",
