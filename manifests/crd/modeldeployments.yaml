@@ -1872,6 +1872,10 @@ spec:
                     default: '1'
                     maxLength: 12
                     pattern: ^[0-9]{1,5}(\.[0-9]{1,6})?$
+                    x-kubernetes-validations:
+                    - rule: double(self) > 0.0 && double(self) <= 1.0
+                      message: the share of stored rows must be above 0 and at most 1; use a value such
+                        as '0.1'
                   maxSize:
                     description: Limit for the deployment's stored inputs. Older rows are thinned.
                     type: string

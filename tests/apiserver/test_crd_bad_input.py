@@ -353,6 +353,7 @@ QUIET = settings(
 @example(path=("rollback", "bake"), text="999999h999999h99999h")
 @example(path=("gates", 0, "margin"), text="99999.999999")
 @example(path=("model", "uri"), text="models:/")
+@example(path=("recording", "sampleRate"), text="0")
 def test_both_agree_on_any_text_in_any_field(path, text, admission) -> None:
     alike(put(deepcopy(CANARY), ("spec", *path), lambda _: text), admission)
 

@@ -8,6 +8,7 @@ from support.eventually import eventually
 from support.stack.flights import MINUTES, MODEL, read_flights, upload_source
 from support.stack.image_pod import kubectl
 from support.stack.installation import NAMESPACE
+from support.stack.objects import list_objects
 from support.stack.rollout import Deployment
 from support.stack.training import BUCKET
 
@@ -77,5 +78,8 @@ def test_own_code_is_trained_served_and_retrained_on_a_schedule(stack, trainer, 
         assert status.get("stable", {}).get("uri") == f"models:/{MODEL}/1", status
         assert status.get("candidate", {}).get("uri") == f"models:/{MODEL}/2", status
         assert status["phase"] not in {"Preparing", "RollingBack"}, status
+        return status
 
     eventually(read_candidate, within=600, every=2.0)
+    first, *_ = list_objects("trainingruns", NAMESPACE)
+    assert (first["spec"]["cause"], first["status"]["state"]) == ("Schedule", "Succeeded")

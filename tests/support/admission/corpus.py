@@ -591,6 +591,11 @@ CASES: tuple[Case, ...] = (
         gates(ERRORS | {"role": "Observe"}),
     ),
     _pair(
+        "sample-rate-is-a-share",
+        deployment(recording={"sampleRate": "1"}),
+        deployment(recording={"sampleRate": "0"}),
+    ),
+    _pair(
         "progress-deadline-is-long-enough",
         deployment(progressDeadline="30s"),
         deployment(progressDeadline="29s"),

@@ -1,4 +1,4 @@
-"""Rules about the name, the backend, the model and the deadlines."""
+"""Rules about the name, the backend, the model and the limits of single fields."""
 
 import re
 from collections.abc import Collection, Iterable, Iterator
@@ -88,7 +88,13 @@ MODEL = (
         message="the URI has no scheme; use a URI such as s3://bucket/path",
     ),
 )
-DEADLINES = (
+LIMITS = (
+    Rule(
+        name="sample-rate-is-a-share",
+        at="spec.recording.sampleRate",
+        cel="double(self) > 0.0 && double(self) <= 1.0",
+        message="the share of stored rows must be above 0 and at most 1; use a value such as '0.1'",
+    ),
     Rule(
         name="progress-deadline-is-long-enough",
         at="spec.progressDeadline",

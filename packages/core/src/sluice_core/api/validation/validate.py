@@ -12,7 +12,7 @@ from sluice_core.api.validation.cross_field import (
     check_unique_names,
     limit_table_gates,
 )
-from sluice_core.api.validation.deployment import BACKEND, DEADLINES, MODEL, NAME
+from sluice_core.api.validation.deployment import BACKEND, LIMITS, MODEL, NAME
 from sluice_core.api.validation.external import EXTERNAL
 from sluice_core.api.validation.gate import GATE
 from sluice_core.api.validation.governance import GOVERNANCE
@@ -58,7 +58,7 @@ RULES: tuple[Rule, ...] = (
     *STEP,
     *GATE,
     *CROSS_FIELD,
-    *DEADLINES,
+    *LIMITS,
     *MONITOR,
     DURATION_RULE,
     *RECORDS,
