@@ -1,4 +1,4 @@
-"""A team's own step, training function and check on the node, retrained on a schedule."""
+"""A team's own step, training function and check on the node. `make refits` runs these."""
 
 from contextlib import chdir
 
@@ -34,6 +34,20 @@ def fit(X, y):
 
 def is_accurate(rows):
     return (rows.prediction == rows.late).mean() > 0.8
+"""
+IN_PODS = """
+import os
+import socket
+
+
+def drop_rare(rows):
+    assert "AWS_SECRET_ACCESS_KEY" not in os.environ
+    assert "drop-rare" in socket.gethostname()
+    return rows[rows.side != "both"]
+
+
+def has_two_sides(rows):
+    return set(rows.side) == {"left", "right"}
 """
 NUMBERS = ["dep_delay", "distance", "hour"]
 PROJECT = {
@@ -83,3 +97,14 @@ def test_own_code_is_trained_served_and_retrained_on_a_schedule(stack, trainer, 
     eventually(read_candidate, within=600, every=2.0)
     first, *_ = list_objects("trainingruns", NAMESPACE)
     assert (first["spec"]["cause"], first["status"]["state"]) == ("Schedule", "Succeeded")
+
+
+def test_a_step_and_a_check_run_in_their_own_pods_without_credentials(trainer):
+    (home := trainer.folder / "own").mkdir()
+    (home / "team.py").write_text(IN_PODS)
+
+    found = trainer.train(
+        "own", steps=[{"function": "team.drop_rare"}], checks={"own": ["team.has_two_sides"]}
+    )
+
+    assert found["model"].endswith("/1"), found
