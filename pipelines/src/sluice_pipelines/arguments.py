@@ -82,7 +82,7 @@ def build_arguments(project: Project) -> TaskArguments:
         refit=pack(train | ({"steps": steps} if steps else {})),
         search=pack(_ask_for_search(project)),
         demands=pack(
-            {"acceptance": _list_rules(project, on_serving=False)}
+            {"acceptance": whole["acceptance"]}
             | _select_sections(whole, "champion", "checks", "slices", "protected", "seed")
             | {
                 "target": target,
@@ -104,7 +104,7 @@ def build_arguments(project: Project) -> TaskArguments:
 
 
 def _describe_recipe(project: Project) -> dict[str, Any]:
-    """Return the sections in a form that editing an own check or a comment leaves unchanged."""
+    """Return the sections without own checks, comments in code, and the serving test."""
     whole = as_parameter(project)
     whole.get("checks", {}).pop("own", None)
     whole.pop("steps", None)
