@@ -188,7 +188,7 @@ images:
 crds: true
 # Run Argo's controller. Disable it if one already watches this namespace.
 argo: true
-# Run the web UI and its Envoy proxy.
+# Run the web UI.
 ui: true
 # DNS domain of the cluster.
 clusterDomain: cluster.local
@@ -245,8 +245,9 @@ runner:
   # Allow pipeline steps to read and write ModelDeployments in this namespace, as the `deploy` step
   # requires.
   mayDeploy: true
-  # Install a ValidatingAdmissionPolicy that limits the Pods of runs to the Secrets and the
-  # ServiceAccount of Sluice's steps. It requires `argo`, and permission to create such policies.
+  # Install ValidatingAdmissionPolicies that limit the Pods of runs to the Secrets and the
+  # ServiceAccount of Sluice's steps, and to reporting their own results. They require `argo`, and
+  # permission to create such policies.
   restrict: true
   # Further Secrets that any run can use, as `NAME`, or as `NAME/KEY` for one variable.
   secrets: []
@@ -341,7 +342,7 @@ resources:
       cpu: 500m
       # Memory, in bytes.
       memory: 512Mi
-  # The Envoy proxy of the metadata store.
+  # The Envoy proxy of the metadata store and the cache.
   metadataEnvoy:
     # Resource requests.
     requests:
@@ -402,5 +403,5 @@ networkPolicy:
   # Create a NetworkPolicy. It takes effect only if the network plugin enforces policies.
   enabled: true
   # Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace except
-  # model servers.
-  sources: [{podSelector: {matchExpressions: [{key: seldon-server-name, operator: DoesNotExist}, {key: app.kubernetes.io/name, operator: NotIn, values: [sluice-model-server]}]}}]
+  # model servers and training Pods. The Pods of runs always reach the metadata store and the cache.
+  sources: [{podSelector: {matchExpressions: [{key: seldon-server-name, operator: DoesNotExist}, {key: app.kubernetes.io/name, operator: NotIn, values: [sluice-model-server]}, {key: workflows.argoproj.io/workflow, operator: DoesNotExist}, {key: sluice.dev/pipeline, operator: DoesNotExist}, {key: sluice.dev/retrains, operator: DoesNotExist}]}}]

@@ -259,6 +259,21 @@ def test_jobs_and_their_pods_are_excluded_from_backups(cluster) -> None:
         assert len(cluster.api.list(kind, cluster.namespace, selector=selector)) == 1
 
 
+@pytest.mark.parametrize(
+    ("options", "backtest", "is_excluded"),
+    [([], "", True), (["--kubeflow"], "", False), (["--kubeflow"], "{}", True)],
+)
+def test_only_a_worker_that_trains_in_kubeflow_lacks_the_label_that_excludes_it(
+    cluster, options, backtest, is_excluded
+) -> None:
+    cron_job = cluster.cron_job
+    cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0]["args"] = options
+    cluster.api.replace(CRON_JOB, cron_job)
+    cluster.launcher.start(replace(cluster.task, request=Request(name="task", backtest=backtest)))
+    pod = cluster.api.get(JOB, cluster.namespace, "task")["spec"]["template"]
+    assert ("sluice.dev/retrains" in pod["metadata"]["labels"]) == is_excluded
+
+
 def test_manual_and_drift_runs_execute_as_jobs_and_reach_their_verdicts(cluster) -> None:
     retrainer, deployed = (
         build_cluster_retrainer(cluster.api, [cluster.namespace]),

@@ -4,6 +4,8 @@ tests/e2e/production/test_isolation.py makes real connections on the node.
 """
 
 import pytest
+from sluice_monitor.retraining.job import RETRAINS_LABEL
+from sluice_pipelines.pod.spec import PIPELINE_LABEL
 from support.charts.helm import HelmError, alone, profile, rendered
 
 NAME = "app.kubernetes.io/name"
@@ -23,12 +25,16 @@ PODS = {
     "mlflow": (OWN, OF_RELEASE | {NAME: "mlflow"}),
     "kubeflow": (OWN, OF_RELEASE | {NAME: "kfp", "app.kubernetes.io/component": "ml-pipeline"}),
     "prometheus": (OWN, OF_RELEASE | {NAME: "prometheus"}),
+    "kubeflow step": (OWN, {"workflows.argoproj.io/workflow": "sluice-train-x"}),
+    "training pod": (OWN, {PIPELINE_LABEL: "train-churn"}),
+    "retraining pod": (OWN, {RETRAINS_LABEL: "churn"}),
 }
 """The namespace and labels of each, which for Seldon are those of 2.6.0 and 2.10.2."""
 WITHOUT_MODELS = {name for name, (space, _) in PODS.items() if space == OWN} - {
     "seldon server",
     "own server",
 }
+WITHOUT_TRAINING = WITHOUT_MODELS - {"kubeflow step", "training pod", "retraining pod"}
 
 
 def selects(selector, labels):
@@ -75,7 +81,11 @@ def list_clients(objects, server, port):
         ("seldon server", 9001, {"envoy"}),
         ("own server", 9000, {"gateway"}),
         ("mlflow", 5000, WITHOUT_MODELS),
-        ("kubeflow", 8888, WITHOUT_MODELS),
+        ("kubeflow", 3000, WITHOUT_TRAINING),
+        ("kubeflow", 8887, WITHOUT_TRAINING),
+        ("kubeflow", 8888, WITHOUT_TRAINING),
+        ("kubeflow", 8080, WITHOUT_TRAINING | {"kubeflow step"}),
+        ("kubeflow", 8886, {"kubeflow step"}),
         ("prometheus", 9090, WITHOUT_MODELS),
     ],
 )

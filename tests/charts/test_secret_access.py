@@ -166,7 +166,7 @@ def test_runs_are_admitted_with_what_the_chart_tells_steps_to_use():
     assert '"sa"' in spec["validations"][1]["expression"]
 
 
-def test_a_run_that_a_step_starts_gets_only_the_secrets_of_steps(control_plane, namespace):
+def test_a_run_gets_only_the_secrets_of_steps(control_plane, namespace):
     objects = rendered(profile("kind", 'kfp.runner.secrets=["shop/password"]'), namespace)
     kinds = ("ValidatingAdmissionPolicy", "ServiceAccount", "Role")
     applied = [one for one in objects if one["kind"].startswith(kinds)]
@@ -218,4 +218,36 @@ def test_a_run_that_a_step_starts_gets_only_the_secrets_of_steps(control_plane, 
         submit(admin, user=None),
     ]
     assert set(accepted) == {""}
+    assert control_plane.kubectl("delete", "-f", "-", stdin=text).returncode == 0
+
+
+def test_a_step_writes_only_its_own_result(control_plane, namespace):
+    objects = rendered(profile("kind"), namespace)
+    names = ("pipeline-runner", "workflowtaskresults.argoproj.io")
+    names += (f"sluice.{namespace}.results.sluice.dev",)
+    text = yaml.safe_dump_all(one for one in objects if one["metadata"]["name"] in names)
+    done = control_plane.kubectl("apply", "-f", "-", stdin=text)
+    assert done.returncode == 0, done.stderr
+    step = {
+        "Impersonate-User": f"system:serviceaccount:{namespace}:pipeline-runner",
+        "Impersonate-Extra-authentication.kubernetes.io%2Fpod-name": "run-x-system-impl-11",
+    }
+    url = f"/apis/argoproj.io/v1alpha1/namespaces/{namespace}/workflowtaskresults"
+
+    with control_plane.client() as client:
+
+        def create(name, headers=step, **query):
+            body = {"apiVersion": "argoproj.io/v1alpha1", "kind": "WorkflowTaskResult"}
+            body["metadata"] = {"name": name}
+            return client.post(url, headers=headers, params=query, json=body)
+
+        def change(name):
+            headers = step | {"Content-Type": "application/merge-patch+json"}
+            return client.patch(f"{url}/{name}", headers=headers, json={"message": "changed"})
+
+        eventually(lambda: "another Pod" in create("run-x-111", dryRun="All").text, within=30)
+        assert create("run-x-11").is_success
+        assert change("run-x-11").is_success
+        assert create("run-x-111", headers={}).is_success
+        assert "another Pod" in change("run-x-111").text
     assert control_plane.kubectl("delete", "-f", "-", stdin=text).returncode == 0

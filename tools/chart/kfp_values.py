@@ -9,16 +9,17 @@ from tools.chart.data_values import (
     Word,
 )
 from tools.chart.part import (
+    WITHOUT_MODEL_SERVERS,
     Chart,
     Filled,
     Image,
+    NetworkPolicy,
     Part,
     Persistence,
     Pod,
     Port,
     Resources,
     SecretKeys,
-    UnauthenticatedNetwork,
     sized,
 )
 
@@ -105,8 +106,9 @@ class Runner(Part):
     """Allow pipeline steps to read and write ModelDeployments in this namespace, as the `deploy`
     step requires."""
     restrict: bool = True
-    """Install a ValidatingAdmissionPolicy that limits the Pods of runs to the Secrets and the
-    ServiceAccount of Sluice's steps. It requires `argo`, and permission to create such policies."""
+    """Install ValidatingAdmissionPolicies that limit the Pods of runs to the Secrets and the
+    ServiceAccount of Sluice's steps, and to reporting their own results. They require `argo`, and
+    permission to create such policies."""
     secrets: tuple[str, ...] = ()
     """Further Secrets that any run can use, as `NAME`, or as `NAME/KEY` for one variable."""
     service_accounts: tuple[str, ...] = ()
@@ -142,13 +144,31 @@ class KfpResources(Part):
     metadata_store: Resources = sized("50m", "96Mi", "500m", "512Mi")
     """The metadata store."""
     metadata_envoy: Resources = sized("20m", "64Mi", "500m", "256Mi")
-    """The Envoy proxy of the metadata store."""
+    """The Envoy proxy of the metadata store and the cache."""
     workflow_controller: Resources = sized("50m", "128Mi", "1", "1Gi")
     """Argo's controller."""
     mysql: Resources = sized("100m", "640Mi", "1", "1536Mi")
     """The bundled MySQL server."""
     pipelines: Resources = sized("50m", "128Mi", "1", "512Mi")
     """The Job that registers the pipelines."""
+
+
+_NOT_TRAINING = [
+    {"key": label, "operator": "DoesNotExist"}
+    for label in ("workflows.argoproj.io/workflow", "sluice.dev/pipeline", "sluice.dev/retrains")
+]
+_NOT_SERVING = WITHOUT_MODEL_SERVERS[0]["podSelector"]["matchExpressions"]
+
+
+class KfpNetwork(NetworkPolicy):
+    """Restricts access to Kubeflow, which has no authentication."""
+
+    sources: tuple[dict[str, Any], ...] = (
+        {"podSelector": {"matchExpressions": [*_NOT_SERVING, *_NOT_TRAINING]}},
+    )
+    """Peers that can connect, as in `ingress[].from`. By default, all Pods in the namespace except
+    model servers and training Pods. The Pods of runs always reach the metadata store and the
+    cache."""
 
 
 class KfpValues(Chart):
@@ -161,7 +181,7 @@ class KfpValues(Chart):
     argo: bool = True
     """Run Argo's controller. Disable it if one already watches this namespace."""
     ui: bool = True
-    """Run the web UI and its Envoy proxy."""
+    """Run the web UI."""
     cluster_domain: str = "cluster.local"
     """DNS domain of the cluster."""
     database: KfpDatabase = KfpDatabase()
@@ -181,5 +201,5 @@ class KfpValues(Chart):
     """Pod scheduling, metadata and user ID. MySQL always runs as user 999."""
     resources: KfpResources = KfpResources()
     """Requests and limits, by workload."""
-    network_policy: UnauthenticatedNetwork = UnauthenticatedNetwork()
+    network_policy: KfpNetwork = KfpNetwork()
     """Restricts access to the Pods."""

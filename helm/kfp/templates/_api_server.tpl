@@ -7,6 +7,8 @@
 - {name: PUBLISH_LOGS, value: "true"}
 - {name: AUTO_UPDATE_PIPELINE_DEFAULT_VERSION, value: "true"}
 - {name: CACHEENABLED, value: {{ .Values.caching | toString | quote }}}
+# The address that steps get for the API server, which they call only for the cache.
+- {name: ML_PIPELINE_SERVICE_NAME, value: ml-pipeline-cache}
 - {name: DB_DRIVER_NAME, value: mysql}
 - {name: DBCONFIG_CONMAXLIFETIME, value: 120s}
 - {name: DBCONFIG_MYSQLCONFIG_HOST, value: {{ include "kfp.databaseHost" . }}}

@@ -1,11 +1,12 @@
-{{- /* Kubeflow has no login, and its launcher needs the port that also starts runs. Any step can therefore start a run,
-       so the limits apply to the Pods that Argo creates for it. */ -}}
-{{- /* kfp.admission (list $ SETTINGS): the policy, given the installation's defaults for cluster.yaml. */ -}}
+{{- /* Kubeflow has no login, and a run specifies its own Pods. The limits therefore apply to the Pods that Argo creates. */ -}}
+{{- /* kfp.admission (list $ SETTINGS): the policies, given the installation's defaults for cluster.yaml. */ -}}
 {{- define "kfp.admission" }}
 {{- $settings := last . }}
 {{- with first . }}
 {{- if and .Values.argo .Values.runner.restrict }}
 {{- $name := printf "%s.%s.runs.sluice.dev" .Release.Name .Release.Namespace }}
+{{- $results := printf "%s.%s.results.sluice.dev" .Release.Name .Release.Namespace }}
+{{- $labels := include "sluice.labels" . }}
 {{- $secrets := list "sluice-pipeline" "sluice-signing" "*/training-token" "*/serving-token" "sluice-valkey/url" }}
 {{- $secrets = concat $secrets (list (printf "%s-valkey/url" .Release.Name) (include "kfp.artifactSecret" .)) .Values.runner.secrets }}
 {{- $secrets = concat $secrets (list $settings.secret $settings.signing_secret) }}
@@ -15,7 +16,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $name }}
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+  labels: {{- $labels | nindent 4 }}
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -52,14 +53,41 @@ spec:
           '^{{ .Release.Name }}-(object-store|postgresql|kfp-mysql|valkey|prometheus|backup)$'))
       message: a pipeline step cannot be privileged, use the node's files or processes, or mount a volume of Sluice's services
 ---
+# The result of a driver specifies a step's Pod, including its Secrets. Argo ends the names of a Pod and of its result
+# with the same hash.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $results }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    namespaceSelector:
+      matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}
+    resourceRules:
+      - {apiGroups: [argoproj.io], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: [workflowtaskresults]}
+  matchConditions:
+    - name: step
+      expression: >-
+        {{ $accounts | compact | uniq | toJson }}.exists(a,
+          request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:' + a)
+  validations:
+    - expression: >-
+        request.userInfo.?extra[?'authentication.kubernetes.io/pod-name'].orValue([]).exists(pod,
+          pod.find('[^-]+$') == object.metadata.name.find('[^-]+$'))
+      message: a pipeline step cannot write the result of another Pod
+{{- range list $name $results }}
+---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
-  name: {{ $name }}
-  labels: {{- include "sluice.labels" . | nindent 4 }}
+  name: {{ . }}
+  labels: {{- $labels | nindent 4 }}
 spec:
-  policyName: {{ $name }}
+  policyName: {{ . }}
   validationActions: [Deny]
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

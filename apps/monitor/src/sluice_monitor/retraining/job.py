@@ -148,9 +148,13 @@ class JobLauncher:
 def _build_job(task: Task, template: Object) -> Plain:
     """Build a Job with one Pod and no retries, because the policy decides on retries."""
     pod = copy.deepcopy(template["spec"]["template"])
-    pod.setdefault("metadata", {}).setdefault("labels", {}).update(_NO_BACKUP)
     pod["spec"]["restartPolicy"] = "Never"
     worker = pod["spec"]["containers"][0]
+    labels = pod.setdefault("metadata", {}).setdefault("labels", {})
+    labels.update(_NO_BACKUP)
+    command = " ".join([*worker.get("command", ()), *worker.get("args", ())])
+    if task.request.backtest or "--kubeflow" not in command:
+        labels[RETRAINS_LABEL] = name_of(task.deployment)  # Kubeflow's NetworkPolicy excludes it
     # the kubelet would expand $(NAME) in a reason to that variable, which may hold a secret
     request = task.request.model_dump_json().replace("$", r"\u0024")
     others = [one for one in worker.get("env", ()) if one["name"] != REQUEST_VARIABLE]
