@@ -132,10 +132,15 @@ def test_column_transformer_decides_which_columns_are_features(notebook):
     ("value", "message"),
     [
         ("pd.DataFrame({'a': [1]})", "the variable `other` in result uses a DataFrame"),
-        ("'postgresql://ann:s3cr3t-9@db/shop'", "seems to contain a secret"),
+        ("{'api_key': 'k-123456789'}", "seems to contain a secret"),
+        ("'postgresql://ann:s3cr3t-9@db/shop'", "`other` in result uses a password"),
+        ("'https://shop.example/rates?apikey=AbcdEfgh'", "`other` in result uses a password"),
+        ("{'dsn': 'host=db password=sesame'}", "`other` in result uses a password"),
+        ("'Bearer ' + __import__('os').environ['HF_TOKEN']", "`other` in result uses a password"),
     ],
 )
-def test_table_or_secret_of_a_notebook_is_not_saved(notebook, value, message):
+def test_table_or_secret_of_a_notebook_is_not_saved(notebook, monkeypatch, value, message):
+    monkeypatch.setenv("HF_TOKEN", "hf_AbcdEfghIjkl")
     function = notebook(f"other = {value}\ndef result(rows):\n    return other")
 
     with pytest.raises(ProjectError, match=message):

@@ -132,3 +132,18 @@ def test_a_package_can_tune_its_server_but_not_change_what_it_records(tmp_path):
     write_settings(tmp_path, given := {"deployment": "a", "revision": "a-1", "ledger": "http://l"})
     written = json.loads((tmp_path / "model-settings.json").read_text())
     assert written["parameters"]["extra"] == given | {"timeout_seconds": 3}
+
+
+@pytest.mark.parametrize(
+    "remote",
+    [
+        "parameters: {endpoint: old.example, access_key_id: hidden, endpoint: new.example}",
+        "parameters: {access_key_id: hidden}\nparameters: {endpoint: new.example}",
+    ],
+)
+def test_a_repeated_key_in_a_remote_is_refused_without_quoting_a_value(tmp_path, remote):
+    with pytest.raises(
+        DownloadError, match=r"keys repeats the key '(endpoint|parameters)'"
+    ) as found:
+        mount(tmp_path, {"s3": remote})
+    assert "hidden" not in str(found.value)

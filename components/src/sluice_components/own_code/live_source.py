@@ -7,6 +7,7 @@ import ast
 import inspect
 import linecache
 import math
+import os
 import re
 import symtable
 import sys
@@ -18,12 +19,14 @@ from typing import Any, Final, NoReturn
 
 import numpy as np
 import pandas as pd
+from sluice_base.masking import find_login, has_secret_parameter
 
 from sluice_components.errors import ProjectError
 
 _MOST_VALUES: Final = 1000
 """A longer array is probably data, which may include the hold-out."""
 _LINE_LENGTH: Final = 88
+_SHORTEST_KEY: Final = 8
 _EXTRAS: Final = ("sample_weight", "groups")
 _EXPERIMENTAL: Final = {
     "IterativeImputer": "enable_iterative_imputer",
@@ -45,7 +48,7 @@ def write_module(value: Any) -> tuple[str, str]:
     """Return the text of a module, and the name of its function that is, or builds, the value.
 
     Raises:
-        ProjectError: A part has no source code, or is a table.
+        ProjectError: A part has no source code, or is a table or a secret.
     """
     writer = _Writer()
     try:
@@ -103,6 +106,14 @@ class _Writer:
         self.blocks = list[str]()
         self._bound: dict[str, Any] = {}
         self._place = "`estimator`"
+        self._keys = [
+            value
+            for name, value in os.environ.items()
+            if len(value) >= _SHORTEST_KEY
+            and not value.startswith("/")  # such as `PWD`, or the file of a token
+            and has_secret_parameter(f"?{name}={value}")
+        ]
+        """A variable that was read from the environment would be saved as its value."""
 
     def refuse(self, what: str, hint: str = "") -> NoReturn:
         raise ProjectError(
@@ -127,8 +138,16 @@ class _Writer:
             return self._write_definition(value)
         return self._write_object(value)
 
+    def _is_secret(self, text: str) -> bool:
+        has_password = (login := find_login(text)) is not None and bool(login.password)
+        return has_password or has_secret_parameter(text) or any(one in text for one in self._keys)
+
     def _write_plain(self, value: Any) -> str | None:
         kind = type(value)
+        if kind is str and self._is_secret(value):
+            self.refuse(
+                "a password or a key", "read it from an environment variable inside the function"
+            )
         if kind is float and not math.isfinite(value):
             return f"float({str(value)!r})"
         if value is None or kind in {bool, int, float, str, bytes, range, slice}:

@@ -55,12 +55,13 @@ def read_credentials(folder: Path) -> dict[str, str]:
     """Return the client options in a mounted Secret.
 
     Raises:
-        DownloadError: The Secret is missing, or has none of them.
+        DownloadError: The Secret is missing, has none of them, or repeats a key.
     """
     given = {one.name: one.read_text(errors="replace") for one in folder.glob("*") if one.is_file()}
     with suppress(yaml.YAMLError, TypeError, KeyError, ValueError):
         (remote,) = given.values()
         given = dict(yaml.safe_load(remote)["parameters"])
+        _refuse_repeated_keys(yaml.compose(remote, yaml.SafeLoader), folder.name)
     options = {
         option: str(given[key]).strip()
         for option, keys in _OPTIONS.items()
@@ -76,6 +77,18 @@ def read_credentials(folder: Path) -> dict[str, str]:
             code="MissingSecret",
         )
     return options
+
+
+def _refuse_repeated_keys(root: Any, secret: str) -> None:
+    """Check a remote and its parameters. PyYAML would keep only the last value of a key."""
+    for node in (root, *(value for key, value in root.value if key.value == "parameters")):
+        names = [key.value for key, _ in node.value]
+        if repeated := [name for name in names if names.count(name) > 1]:
+            raise DownloadError(
+                f"the Secret {secret} repeats the key {repeated[0]!r}",
+                hint="keep only one",
+                code="InvalidYaml",
+            )
 
 
 def download_package(
