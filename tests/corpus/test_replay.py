@@ -1,18 +1,19 @@
-"""The records that commit e9cc3a21 wrote replay exactly, although the rules have changed.
+"""The decisions that earlier releases recorded replay with the same digests.
 
-That commit's reconcile pass wrote the files from simulated rows. They must not be regenerated.
+The files were written by the commits in their names, and must not be regenerated. Commit e9cc3a21
+wrote them from simulated rows, and 093ff8c80 with `tools/record_rollouts.py`. If a test fails, put
+the new behaviour behind a later version of the rules.
 """
 
 import json
 import lzma
+from collections import defaultdict
 from dataclasses import replace
 from functools import cache
-from pathlib import Path
 
 import pytest
-from sluice_core.phase import Phase
-from sluice_core.rules_version import CURRENT_RULES
-from sluice_operator.rollout.replay import entry_from_dict, replay_entries
+from support.corpus import RECORDS
+from support.seams import CURRENT_RULES, Phase, entry_from_dict, replay_entries
 
 SHADOWS = ("shadow-bad-day", "shadow-good-days", "shadow-late-loss")
 BACKTESTS = (
@@ -35,8 +36,7 @@ OTHERS = ("trade-off", "amounts", "review", "unproven", "new-inputs")
 
 @cache
 def read_runs():
-    folder = Path(__file__).with_name("earlier")
-    files = (folder / f"{name}-e9cc3a21.jsonl.xz" for name in ("runs", "actions"))
+    files = (RECORDS / f"{name}-e9cc3a21.jsonl.xz" for name in ("runs", "actions"))
     lines = (line for file in files for line in lzma.decompress(file.read_bytes()).splitlines())
     runs = map(json.loads, lines)
     return {run["case"]: run["entries"] for run in runs}
@@ -72,3 +72,26 @@ def test_a_record_with_unknown_rules_and_no_result_is_refused(rules):
     entry = read_runs()["amounts"][0]
     with pytest.raises(ValueError, match=f"unknown version {rules}"):
         entry_from_dict(entry | {"seen": entry["seen"] | {"rules": rules}})
+
+
+def read_passes():
+    file = RECORDS / "passes-093ff8c80.jsonl.xz"
+    passes = defaultdict(list)
+    for one in map(json.loads, lzma.decompress(file.read_bytes()).splitlines()):
+        passes[one["test"].partition(".py")[0].removeprefix("test_")].append(one)
+    return passes
+
+
+PASSES = read_passes()
+
+
+@pytest.mark.parametrize("subject", PASSES)
+def test_recorded_decisions_replay_exactly(subject):
+    passes = PASSES[subject]
+    replay = replay_entries(entry_from_dict(one["entry"]) for one in passes)
+    different = [
+        (one["test"], one["events"], replayed.decision.status.message)
+        for one, replayed in zip(passes, replay, strict=True)
+        if not replayed.equal or [e.reason for e in replayed.decision.events] != one["events"]
+    ]
+    assert different == []
