@@ -1,8 +1,9 @@
 """Find the Git commit of a folder."""
 
 import shutil
-import subprocess
 from pathlib import Path
+
+from sluice_base.processes import run_program
 
 
 def find_commit(folder: Path) -> str:
@@ -22,7 +23,5 @@ def _git(folder: Path, *arguments: str) -> str:
     program = shutil.which("git")
     if program is None:
         return ""
-    done = subprocess.run(
-        [program, "-C", str(folder), *arguments], capture_output=True, text=True, check=False
-    )
+    done = run_program([program, "-C", folder, *arguments])
     return done.stdout.strip() if done.returncode == 0 else ""

@@ -27,6 +27,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NoReturn, Protocol
 
+from sluice_base.processes import Child
+
 PATIENT_THREADS: Final = ("OMP_WAIT_POLICY", "passive")
 """Makes waiting OpenMP threads yield their core. Spinning threads, the libgomp default, stall each
 other under any other load: on two busy cores, a fit took 121 s instead of 1.3 s.
@@ -128,11 +130,8 @@ class ModuleRunner:
                 self._is_ready = self._is_ready or bool(self._server.recv(1))
                 if self._is_ready:
                     return _ForkedProcess(self._server, [command, present], output)
-        return subprocess.Popen(
-            [sys.executable, "-m", *command],
-            env={**present, **wanted},
-            stdout=output,
-            stderr=output,
+        return Child(
+            [sys.executable, "-m", *command], output, stdin=None, env={**present, **wanted}
         )
 
 
@@ -168,10 +167,9 @@ def start_module_runner(libraries: Sequence[str] = LIBRARIES) -> Iterator[Module
     ours, theirs = socket.socketpair()
     with ours:
         command = [sys.executable, "-m", __name__, str(theirs.fileno()), *libraries]
-        quiet = subprocess.DEVNULL
         with theirs:
-            server = subprocess.Popen(
-                command, env=variables, pass_fds=[theirs.fileno()], stdout=quiet, stderr=quiet
+            server = Child(
+                command, subprocess.DEVNULL, stdin=None, env=variables, pass_fds=[theirs.fileno()]
             )
         try:
             yield ModuleRunner(ours, variables)

@@ -141,6 +141,37 @@ def test_no_file_names_a_machine_of_ours() -> None:
     assert found == []
 
 
+@pytest.mark.parametrize(
+    ("call", "allowed"),
+    [
+        (
+            r"subprocess\.(run|Popen|call|check_call|check_output)\b|from subprocess import",
+            {"sluice_base/processes.py"},
+        ),
+        (
+            r"httpx\.(Client|AsyncClient|request|stream|get|post|put|patch|delete|head)\(",
+            {"sluice_ledger/http_client.py"},  # it passes `build_client_options` itself
+        ),
+        (
+            r"\bos\.(replace|rename)\(|\b(fresh|partial|part|temporary|unfinished)\.replace\(\w+\)",
+            {
+                "sluice_package/atomic_write.py",
+                "sluice_components/predict/target.py",  # locks its temporary file
+                "sluice_operator/backend/local/watched_file.py",  # must work on a full disk
+                "sluice_ledger/archive/directory.py",  # installed without sluice_package
+                "sluice_ledger/audit/folder.py",
+            },
+        ),
+    ],
+    ids=["run_program or Child", "open_client", "replace_atomically"],
+)
+def test_processes_clients_and_atomic_writes_use_the_shared_code(call, allowed) -> None:
+    units = set(UNITS) - {"client", "packages/serving-v1"}  # these are installed alone
+    sources = (file for unit in units for file in (ROOT / unit / "src").rglob("*.py"))
+    found = (one for one in sources if re.search(call, one.read_text()))
+    assert {one.as_posix().rpartition("/src/")[2] for one in found} <= allowed
+
+
 def test_only_known_modules_change_environment_variables() -> None:
     write = re.compile(
         r"environ(\[.*\] =[^=]| \|=|\.(update|pop|setdefault|clear)\()|del os\.environ|putenv"

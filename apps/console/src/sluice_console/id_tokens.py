@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import httpx
 import jwt
-from sluice_base.network import accept_legacy_certificates
+from sluice_base.network import accept_legacy_certificates, open_client
 
 from sluice_console.problems import RefusalError
 from sluice_console.settings import ANY_USER, Impersonation
@@ -35,7 +35,7 @@ class TokenVerifier:
         trust = accept_legacy_certificates(
             ssl.create_default_context(cadata=settings.ca_bundle or None)
         )
-        self._client = httpx.Client(verify=trust, timeout=5, trust_env=False)
+        self._client = open_client(httpx.Client, verify=trust, timeout=5)
         self._keys: list[jwt.PyJWK] = []
         self._fetched_at, self._failure = -inf, ""
         self._lock = Lock()

@@ -21,6 +21,7 @@ from tempfile import TemporaryFile
 from typing import Any, Final
 
 from sluice_base.environment import read_user_variables
+from sluice_base.processes import Child
 
 from sluice.errors import SluiceError
 from sluice.services.messages.notices import inform, warn
@@ -45,13 +46,11 @@ class Helper:
         ours, theirs = socket.socketpair()
         with theirs:
             paths = json.dumps([str(entry) for entry in sys.path])
-            self._process = subprocess.Popen(
+            self._process = Child(
                 [sys.executable, "-c", _PROGRAM, paths, str(theirs.fileno())],
                 pass_fds=[theirs.fileno()],
                 env=read_user_variables(),
-                stdin=subprocess.DEVNULL,
-                stdout=self._output,
-                stderr=self._output,
+                output=self._output,
                 start_new_session=True,  # Ctrl-C in another cell must not reach it
             )
         ours.setblocking(True)  # noqa: FBT003 - whatever `socket.setdefaulttimeout` has set

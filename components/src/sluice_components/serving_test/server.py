@@ -15,6 +15,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 import urllib3
+from sluice_base.processes import Child
 from sluice_features.online import STORE_VARIABLE
 from sluice_package.package import ModelPackage
 
@@ -55,19 +56,16 @@ def serve_package(package: ModelPackage, feature_store: str = "") -> Iterator[Mo
         log, url = Path(folder) / "server.log", f"http://{_LOOPBACK}:{port}/v2/models/{_NAME}"
         with (
             log.open("wb") as output,
-            subprocess.Popen(
+            Child(
                 command,
                 cwd=folder,
                 env=variables | {"OMP_NUM_THREADS": "1", "SLUICE_GATEWAY_ONLY": "1"},
                 stdin=subprocess.PIPE,
-                stdout=output,
-                stderr=output,
+                output=output,
             ) as server,
         ):
-            try:
-                yield _wait_until_ready(server, url, log)
-            finally:
-                server.kill()  # it has nothing to save, and its model may hang
+            # The server is killed afterwards. It has nothing to save, and its model may hang.
+            yield _wait_until_ready(server, url, log)
 
 
 @contextmanager
@@ -100,7 +98,7 @@ def _write_settings(folder: Path, package: ModelPackage, port: int) -> None:
     (folder / "model-settings.json").write_text(json.dumps(model))
 
 
-def _wait_until_ready(server: subprocess.Popen[bytes], url: str, log: Path) -> ModelServer:
+def _wait_until_ready(server: Child, url: str, log: Path) -> ModelServer:
     deadline = time.monotonic() + START_SECONDS
     with urllib3.PoolManager(retries=False, timeout=START_SECONDS) as client:
         while server.poll() is None and time.monotonic() < deadline:

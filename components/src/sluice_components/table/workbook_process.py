@@ -9,10 +9,10 @@ import os
 import pickle
 import subprocess
 import sys
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Self
 
+from sluice_base.processes import Child
 from sluice_base.text import format_size
 
 from sluice_components.errors import SourceError
@@ -42,7 +42,7 @@ class WorkbookProcess:
     def __init__(self, file: TableFile) -> None:
         self._file = file
         self._largest = max(_LEAST_SIZE, _GROWTH * file.size, file.limit or 0)
-        self._child: subprocess.Popen[bytes] | None = None
+        self._child: Child | None = None
         self._names = list[str]()
 
     def __enter__(self) -> Self:
@@ -94,7 +94,7 @@ class WorkbookProcess:
     def _start(self) -> None:
         with self._file.open() as stream:
             content = bytes(stream.read())
-        self._child = subprocess.Popen(
+        self._child = Child(
             [sys.executable, "-P", _WORKER],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -139,9 +139,7 @@ class WorkbookProcess:
 
     def _stop(self) -> None:
         if self._child is not None:
-            with suppress(BrokenPipeError), self._child:  # closes the pipes and waits
-                self._child.kill()
-            self._child.wait()
+            self._child.stop()
             self._child = None
 
     def _refuse_effort(self, subject: str) -> SourceError:

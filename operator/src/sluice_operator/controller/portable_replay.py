@@ -12,6 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 import numpy as np
+from sluice_base.processes import Child
 
 from sluice_operator.rollout.replay import Entry, ReplayedDecision, replay_entries
 
@@ -37,16 +38,13 @@ def _replay_in_child(entries: Sequence[Entry]) -> list[ReplayedDecision]:
     features = " ".join(one for one in active if one.startswith(("AVX512", "X86_V4")))
     if not (features or os.environ.get(_DISABLED)):
         return []
+    command = [sys.executable, "-P", "-m", __name__]
+    variables = os.environ | {_DISABLED: features, "NPY_ENABLE_CPU_FEATURES": ""}
     try:
-        child = subprocess.run(
-            [sys.executable, "-P", "-m", __name__],
-            input=pickle.dumps(entries),
-            env=os.environ | {_DISABLED: features, "NPY_ENABLE_CPU_FEATURES": ""},
-            capture_output=True,
-            check=True,
-        )
-        return list(pickle.loads(child.stdout))  # noqa: S301
-    except (OSError, subprocess.CalledProcessError, pickle.UnpicklingError):
+        with Child(command, subprocess.PIPE, stdin=subprocess.PIPE, env=variables) as child:
+            output, _ = child.communicate(pickle.dumps(entries))
+        return [] if child.returncode else list(pickle.loads(output))  # noqa: S301
+    except (OSError, pickle.UnpicklingError):
         return []  # the caller reports that the decision depends on the processor
 
 

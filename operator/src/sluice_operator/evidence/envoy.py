@@ -30,6 +30,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
 import httpx
+from sluice_base.network import open_client
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.errors import SpecError
 from sluice_core.types import Arm, CategoryCounts, GateQuery, Outage, Window
@@ -109,7 +110,7 @@ class EnvoyEvidence:
     """The metrics that Envoy provides."""
 
     def __init__(self, admin_url: str) -> None:
-        self._client = httpx.Client(base_url=admin_url, timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._client = open_client(httpx.Client, base_url=admin_url, timeout=TIMEOUT_SECONDS)
         self._history = RequestHistory()
         self._history_due = 0.0
 

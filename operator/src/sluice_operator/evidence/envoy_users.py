@@ -4,6 +4,7 @@ import json
 from collections import Counter
 
 import httpx
+from sluice_base.network import open_client
 from sluice_kube.errors import ExternalError
 
 from sluice_operator.evidence.by_user import GatewayCounts
@@ -14,7 +15,7 @@ class EnvoyUserCounters:
     """`GatewayCounters` whose cursor holds Envoy's launch and the values that were counted."""
 
     def __init__(self, admin_url: str) -> None:
-        self._client = httpx.Client(base_url=admin_url, timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._client = open_client(httpx.Client, base_url=admin_url, timeout=TIMEOUT_SECONDS)
 
     def read_users(self, rollout: str, cursor: str, *, one_replica: bool = False) -> GatewayCounts:
         """See `GatewayCounters.read_users`."""

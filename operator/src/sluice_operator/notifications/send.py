@@ -17,7 +17,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 import httpx
-from sluice_base.network import load_authorities
+from sluice_base.network import load_authorities, open_client
 from sluice_core.api.status import NotificationStatus
 from sluice_core.errors import SpecError
 
@@ -106,7 +106,9 @@ async def _post(
     _is_sending.set(True)
     try:
         async with (
-            httpx.AsyncClient(timeout=None, verify=load_authorities(os.environ)) as client,  # noqa: S113 - limited on the next line
+            open_client(
+                httpx.AsyncClient, timeout=None, trust_env=True, verify=load_authorities(os.environ)
+            ) as client,
             asyncio.timeout(timeout_seconds),
             client.stream("POST", url, headers=headers, content=body) as response,
         ):

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import httpx
 from sluice_base.masking import hide_passwords
-from sluice_base.network import build_client_options, format_proxy
+from sluice_base.network import build_client_options, format_proxy, open_client
 
 from sluice_operator.registry.interface import (
     NOT_FOUND_CODES,
@@ -54,7 +54,9 @@ class MlflowRegistry:
         )
         proxy = format_proxy(options.get("proxy"))
         self._shown = f"MLflow at {hide_passwords(self._url)}{proxy}"
-        self._client = httpx.Client(timeout=TIMEOUT_SECONDS, follow_redirects=False, **options)
+        self._client = open_client(
+            httpx.Client, timeout=TIMEOUT_SECONDS, follow_redirects=False, **options
+        )
         self._tracking: MlflowRegistry = (
             MlflowRegistry(tracking_url, transport, "", token_file) if tracking_url else self
         )

@@ -5,6 +5,7 @@ import threading
 from pathlib import Path
 
 import httpx
+from sluice_base.network import open_client
 from sluice_core.api.stream import Stream
 from sluice_core.errors import ServingEngineError
 from sluice_core.local.cpu_usage import scale_timeout
@@ -25,7 +26,7 @@ class _StreamProgram:
     def __init__(self, key: Key, folder: Path, ledger: str, pool: PortPool) -> None:
         self._key, self._folder, self._ledger, self._pool = key, folder, ledger, pool
         self._port = pool.acquire()
-        self._client = httpx.Client(timeout=scale_timeout(HEALTH_SECONDS), trust_env=False)
+        self._client = open_client(httpx.Client, timeout=scale_timeout(HEALTH_SECONDS))
 
     @property
     def url(self) -> str:

@@ -17,6 +17,7 @@ from typing import Protocol
 
 import httpx
 from pydantic import ValidationError
+from sluice_base.network import open_client
 from sluice_core.api.status import StreamStatus
 from sluice_core.api.stream import STREAM_LAGGING, Stream
 from sluice_core.controller.metadata import is_deleted
@@ -141,7 +142,7 @@ class StreamWatch:
         self._removed: set[Key] = set()
         """Deployments whose processes are gone, while their status still shows the stream."""
         # Pods are reached by plain HTTP, so no certificates need to be loaded.
-        self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False, verify=False)  # noqa: S501
+        self._client = open_client(httpx.Client, timeout=TIMEOUT_SECONDS, verify=False)
 
     def read(self, key: Key) -> Reading:
         """Return the latest reports."""

@@ -9,10 +9,10 @@ Source: https://everything.curl.dev/usingcurl/proxies/env.html
 import os
 import re
 import ssl
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
-from typing import Any, Final
+from typing import Any, Final, ParamSpec, TypeVar
 from urllib.parse import urlsplit
 
 CA_FILE: Final = "SSL_CERT_FILE"
@@ -21,6 +21,25 @@ _VARIABLES: Final = {
     "https": ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"),
 }
 _IN_POD: Final = "KUBERNETES_SERVICE_HOST"
+_Options = ParamSpec("_Options")
+_Client = TypeVar("_Client")
+
+
+def open_client(
+    kind: Callable[_Options, _Client],
+    url: str = "",
+    /,
+    *arguments: _Options.args,
+    **options: _Options.kwargs,
+) -> _Client:
+    """Create an `httpx.Client` or `httpx.AsyncClient`, whose class the caller passes as `kind`.
+
+    With a URL, the client follows this module's rules. Without one, it connects directly, which
+    suits Sluice's own processes. The options override both.
+    """
+    defaults = build_client_options(url) if url else {"trust_env": False}
+    create: Callable[..., _Client] = kind
+    return create(*arguments, **{**defaults, **options})
 
 
 def build_client_options(url: str) -> dict[str, Any]:

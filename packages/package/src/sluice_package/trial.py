@@ -14,6 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory, TemporaryFile
 from typing import Final
 
+from sluice_base.processes import run_program
+
 from sluice_package.digest import MANIFEST
 from sluice_package.environment.requirements import Requirements
 from sluice_package.errors import PackageError
@@ -72,21 +74,14 @@ def run_trial(
             pickle.dump((package.folder / name).read_bytes(), sent)
         sent.seek(0)
         try:
-            ended = subprocess.run(
-                command,
-                stdin=sent,
-                cwd=cwd,
-                capture_output=True,
-                timeout=TIMEOUT_SECONDS,
-                check=False,
-            )
+            ended = run_program(command, sent, cwd=cwd, timeout=TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
             problem = f"no prediction within {TIMEOUT_SECONDS // 60} minutes"
             return Trial(problem=problem, has_run=False)
     try:
         return Trial(**json.loads(ended.stdout.splitlines()[-1]))
     except (IndexError, TypeError, ValueError):
-        cause = " ".join(ended.stderr.decode(errors="replace").split())[-_MAX_CAUSE:]
+        cause = " ".join(ended.stderr.split())[-_MAX_CAUSE:]
         problem = f"the process exited with status {ended.returncode}{cause and ': '}{cause}"
         return Trial(problem=problem, has_run=False)
 

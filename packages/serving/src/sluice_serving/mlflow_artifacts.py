@@ -6,7 +6,7 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 import httpx
-from sluice_base.network import build_client_options
+from sluice_base.network import open_client
 from sluice_package.digest import MANIFEST
 
 SCHEME = "mlflow-artifacts:"
@@ -32,12 +32,13 @@ def copy_artifacts(uri: str, folder: Path) -> None:
     if workspace := os.environ.get("MLFLOW_WORKSPACE", "").strip():
         headers["x-mlflow-workspace"] = workspace
     try:
-        with httpx.Client(
+        with open_client(
+            httpx.Client,
+            url,
             auth=(user, password) if user and password else None,
             headers=headers,
             timeout=_TIMEOUT,
             event_hooks={"response": [_check_status]},
-            **build_client_options(url),
         ) as client:
             api, path = url + _API, source.path.strip("/")
             if all(one["path"] != MANIFEST for one in _list_entries(client, api, path)):

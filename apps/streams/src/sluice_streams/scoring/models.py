@@ -8,6 +8,7 @@ from typing import Any, Protocol
 
 import httpx
 import orjson
+from sluice_base.network import open_client
 from sluice_core.api.backends import SERVER_PORT, BackendType, name_server
 
 from sluice_streams.deployment import DeploymentWatch
@@ -71,7 +72,7 @@ class ModelClient:
     def __init__(self, settings: Settings, watch: DeploymentWatch | None = None) -> None:
         self._settings, self._watch = settings, watch
         limits = httpx.Limits(keepalive_expiry=IDLE_SECONDS)
-        self._http = httpx.Client(timeout=TIMEOUT, limits=limits, trust_env=False)
+        self._http = open_client(httpx.Client, timeout=TIMEOUT, limits=limits)
 
     def score(
         self, revision: str, records: Sequence[Record], *, outputs: str = "", mirrored: bool = False

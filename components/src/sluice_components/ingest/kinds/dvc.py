@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from sluice_base.masking import hide_passwords
+from sluice_base.processes import run_program
 
 from sluice_components.errors import SourceError
 from sluice_components.ingest.kinds import files
@@ -113,15 +114,7 @@ def _run(source: Source, program: str, *arguments: str) -> subprocess.CompletedP
             f"{_INSTALL[program]}",
             code="MissingProgram",
         )
-    return subprocess.run(
-        [found, *arguments],
-        env=os.environ | _VARIABLES,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        check=False,
-    )
+    return run_program([found, *arguments], env=os.environ | _VARIABLES)
 
 
 def _format_output(done: subprocess.CompletedProcess[str]) -> str:

@@ -4,6 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import httpx
+from sluice_base.network import open_client
 from sluice_core.errors import ServingEngineError
 from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.types import Routes
@@ -92,7 +93,7 @@ class EnvoyAdmin:
 
     def __init__(self, port: int) -> None:
         self.url = f"http://{LOOPBACK}:{port}"
-        self._client = httpx.Client(base_url=self.url, timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._client = open_client(httpx.Client, base_url=self.url, timeout=TIMEOUT_SECONDS)
 
     def is_ready(self) -> bool:
         """Return whether Envoy has loaded its configuration and is listening."""

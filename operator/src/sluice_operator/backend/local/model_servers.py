@@ -11,6 +11,7 @@ from urllib.parse import unquote, urlsplit
 
 import httpx
 from pydantic import TypeAdapter, ValidationError
+from sluice_base.network import open_client
 from sluice_core.api.server import Server
 from sluice_core.errors import ModelNotFoundError, SpecError
 from sluice_core.local.cpu_usage import scale_timeout
@@ -110,7 +111,7 @@ class ModelServer:
         self.revision = revision
         self._config = config
         self._ports = _acquire_ports(config.pool)
-        self._client = httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._client = open_client(httpx.Client, timeout=TIMEOUT_SECONDS)
         self._adopted: Process | None = None
         self._smoke_requests: tuple[dict[str, Any], ...] = ()
         self._passed_smoke_test = False

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 import httpx
+from sluice_base.network import open_client
 from sluice_core.types import Routes
 
 from sluice_operator.backend.errors import RouterError
@@ -41,7 +42,7 @@ class EnvoyRouteCache:
         self.url = url
         self._max_age = max_age
         self._clock = clock
-        self._client = httpx.Client(base_url=url, timeout=TIMEOUT_SECONDS, trust_env=False)
+        self._client = open_client(httpx.Client, base_url=url, timeout=TIMEOUT_SECONDS)
         self._lock = threading.Lock()
         self._snapshot: RouteSnapshot | None = None
         self._due = 0.0

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 import httpx
+from sluice_base.network import open_client
 from sluice_kube.errors import ConflictError, ExternalError, NotFoundError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import MANAGED_BY, POD, SECRET, Object, has_condition, name_of
@@ -42,7 +43,7 @@ class Delivery:
     cluster: KubernetesApi
     namespace: str
     http: httpx.Client = field(
-        default_factory=lambda: httpx.Client(timeout=TIMEOUT_SECONDS, trust_env=False)
+        default_factory=lambda: open_client(httpx.Client, timeout=TIMEOUT_SECONDS)
     )
 
     def read_protected(self) -> list[str]:

@@ -13,7 +13,7 @@ from typing import Final
 
 import httpx
 from sluice_base.masking import hide_passwords
-from sluice_base.network import find_proxy, format_proxy
+from sluice_base.network import find_proxy, format_proxy, open_client
 from sluice_kube.error_response import parse_retry_after
 
 from sluice_operator.evidence.prometheus.counters import LOOKBACK, Labels, Series, is_count
@@ -205,13 +205,13 @@ class PrometheusClient:
         """
         version = self._access.ca_version()
         if self._client is None or version != self._ca_version:
-            self._client = httpx.Client(
+            self._client = open_client(
+                httpx.Client,
                 base_url=self._access.base_url,
                 headers=dict(self._access.headers),
                 timeout=self._access.timeout_seconds / 2,
                 transport=self._transport,
                 proxy=self._proxy,
-                trust_env=False,
                 verify=self._access.verify(),
             )
             self._ca_version = version

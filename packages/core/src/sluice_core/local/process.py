@@ -9,12 +9,13 @@ import contextlib
 import os
 import re
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
+
+from sluice_base.processes import Child
 
 from sluice_core.local import die_with_parent
 from sluice_core.local.cpu_usage import CpuTime, read_cpu_time
@@ -83,11 +84,9 @@ class Process:
                 starting.callback(os.close, theirs)
                 kept.callback(os.close, ours)
                 tie, inherited = ("pipe", str(theirs)), [theirs]
-            self._child: subprocess.Popen[bytes] | None = subprocess.Popen(
+            self._child: Child | None = Child(
                 [sys.executable, "-I", "-S", die_with_parent.__file__, *tie, *command],
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
+                output=output,
                 pass_fds=inherited,
                 env={
                     name: value

@@ -7,7 +7,6 @@ import logging
 import os
 import re
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
@@ -15,6 +14,7 @@ from uuid import uuid4
 
 from sluice_base.environment import read_user_variables
 from sluice_base.masking import hide_passwords
+from sluice_base.processes import run_program
 
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import (
@@ -102,15 +102,13 @@ def _run_uv(*words: str, stdin: str = "") -> None:
             code="UvNotInstalled",
         )
     variables = read_user_variables()
-    ended = subprocess.run(
+    ended = run_program(
         [uv, "--quiet", "--color=never", *words],
         env={name: variables[name] for name in variables.keys() - _VERSION_VARIABLES},
-        input=stdin.encode(),
-        capture_output=True,
-        check=False,
+        stdin=stdin,
     )
     if ended.returncode:
-        cause = hide_passwords(" ".join(ended.stderr.decode(errors="ignore").split()))
+        cause = hide_passwords(" ".join(ended.stderr.split()))
         raise PackageError(
             f"uv cannot build the environment: {cause.removeprefix('error: ')[:_MAX_CAUSE]}",
             hint=_HINTS[words[0]],

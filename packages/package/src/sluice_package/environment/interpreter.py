@@ -11,6 +11,8 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import Final
 
+from sluice_base.processes import run_program
+
 from sluice_package.errors import PackageError
 
 _TIMEOUT_SECONDS: Final = 60
@@ -58,9 +60,8 @@ def read_versions(names: Iterable[str], python: Path | None = None) -> dict[str,
         return versions
     command = build_command(python, "-c", _LIST_VERSIONS, *names)
     try:
-        ended = subprocess.run(
-            command, input=b"", capture_output=True, timeout=_TIMEOUT_SECONDS, check=True
-        )
+        ended = run_program(command, timeout=_TIMEOUT_SECONDS)
+        ended.check_returncode()
         return dict(json.loads(ended.stdout.splitlines()[-1]))
     except (OSError, subprocess.SubprocessError, ValueError, IndexError) as error:
         raise _invalid_interpreter_error(python, "does not run as Python 3.8 or later") from error

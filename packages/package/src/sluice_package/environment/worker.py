@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final, Self, TypeAlias
 
 from sluice_base.environment import NO_TELEMETRY
+from sluice_base.processes import Child
 from typing_extensions import override
 
 from sluice_package.environment import wire
@@ -51,7 +52,7 @@ class Worker:
         self._connection, theirs = Pipe()
         try:
             with theirs:
-                self.process = subprocess.Popen(
+                self.process = Child(
                     build_command(self.python, "-u", "-Wignore", _PROGRAM, str(theirs.fileno())),
                     stdin=subprocess.PIPE,
                     stdout=2,
@@ -215,8 +216,7 @@ def _rebuild_exception(
     return error
 
 
-def _stop(process: "subprocess.Popen[bytes]", connection: Connection, parent: int) -> None:
+def _stop(process: Child, connection: Connection, parent: int) -> None:
     if os.getpid() == parent:
-        process.kill()
-        process.communicate()
+        process.stop()
         connection.close()

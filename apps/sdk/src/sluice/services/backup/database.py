@@ -17,6 +17,7 @@ from urllib.parse import quote, urlencode
 import psycopg
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from psycopg.sql import SQL, Composed, Identifier, Literal
+from sluice_base.processes import Child
 from sluice_base.text import Option, Text
 from sluice_core.text import format_count
 from sluice_ledger.audit.records import STARTUP_KINDS
@@ -466,7 +467,7 @@ def _parse_url(part: Part, url: str) -> dict[str, Any]:
     )
 
 
-def _has_failed(process: "subprocess.Popen[bytes]") -> bool:
+def _has_failed(process: Child) -> bool:
     """Return whether the process fails within a second. Its stdin closes just before it exits."""
     try:
         return process.wait(timeout=1) != 0

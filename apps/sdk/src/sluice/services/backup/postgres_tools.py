@@ -5,9 +5,11 @@ import re
 import subprocess
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final
+
+from sluice_base.processes import Child, run_program
 
 from sluice.services.backup.errors import BackupError
 
@@ -59,7 +61,7 @@ def run(
     password: str = "",
     output: IO[bytes] | int | None = None,
     tolerated: list[tuple[str, str]] | None = None,
-) -> Iterator["subprocess.Popen[bytes]"]:
+) -> Iterator[Child]:
     """Run a process and close its stdin when the block ends. Kill it if the block fails.
 
     Args:
@@ -76,7 +78,7 @@ def run(
     # Pass the password in the environment, because arguments are visible in process listings.
     environment = os.environ | ({"PGPASSWORD": password} if password else {})
     with tempfile.TemporaryFile() as stderr:
-        process = subprocess.Popen(
+        process = Child(
             command,
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL if output is None else output,
@@ -91,7 +93,7 @@ def run(
             process.kill()
             raise
         finally:
-            _wait(process)
+            process.finish()
         stderr.seek(0)
         messages = re.split(r"(?m)^(?=psql:)", stderr.read().decode(errors="replace"))
     matches = [_VERBOSE_ERROR.match(message) for message in messages]
@@ -117,14 +119,7 @@ def _list_folders() -> Iterator[Path]:
 
 
 def _read_major_version(path: Path) -> int:
-    result = subprocess.run([path, "--version"], capture_output=True, text=True, check=False)
+    result = run_program([path, "--version"])
     if (found := re.search(r"\(PostgreSQL\) (\d+)", result.stdout)) is None:
         raise BackupError(f"{path} failed to run: {result.stderr.strip()}", code="ProgramFailed")
     return int(found[1])
-
-
-def _wait(process: "subprocess.Popen[bytes]") -> None:
-    for pipe in filter(None, (process.stdin, process.stdout)):
-        with suppress(BrokenPipeError):
-            pipe.close()
-    process.wait()

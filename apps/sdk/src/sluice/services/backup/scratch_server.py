@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import psycopg
 from psycopg.conninfo import make_conninfo
+from sluice_base.processes import Child
 from sluice_base.text import format_size
 
 from sluice.services.backup import postgres_tools
@@ -127,7 +128,7 @@ def _check_space(folder: Path, dumps: Sequence[File]) -> None:
 
 
 @contextmanager
-def _launch(folder: Path, program: Path, *options: str) -> Iterator["subprocess.Popen[bytes]"]:
+def _launch(folder: Path, program: Path, *options: str) -> Iterator[Child]:
     """Run a server program on the folder's data. Stop it without a checkpoint at the end."""
     account: dict[str, Any] = {}
     environment = {key: value for key, value in os.environ.items() if not key.startswith("PG")}
@@ -136,9 +137,8 @@ def _launch(folder: Path, program: Path, *options: str) -> Iterator["subprocess.
             os.chown(folder, UNPRIVILEGED, UNPRIVILEGED)
             account = {"user": UNPRIVILEGED, "group": UNPRIVILEGED, "extra_groups": ()}
         with (folder / "log").open("wb") as log:
-            process = subprocess.Popen(
+            process = Child(
                 [program, "-D", folder / "data", *options],
-                stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=log,
                 cwd=folder,
@@ -154,7 +154,7 @@ def _launch(folder: Path, program: Path, *options: str) -> Iterator["subprocess.
         process.wait()
 
 
-def _wait_until_ready(server: ScratchServer, process: "subprocess.Popen[bytes]") -> ScratchServer:
+def _wait_until_ready(server: ScratchServer, process: Child) -> ScratchServer:
     deadline = time.monotonic() + START_SECONDS
     while process.poll() is None:
         try:

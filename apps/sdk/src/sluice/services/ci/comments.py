@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import httpx
-from sluice_base.network import load_authorities
+from sluice_base.network import load_authorities, open_client
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ExternalError
 
@@ -63,7 +63,9 @@ def post_report(
     body = {"body": f"{marker}\n\n{format_report(read_report(folder), name, commit)}"}
     headers = {"authorization": f"Bearer {thread.token}"}
     try:
-        with httpx.Client(
+        with open_client(
+            httpx.Client,
+            trust_env=True,
             base_url=thread.api,
             headers=headers,
             timeout=_TIMEOUT_SECONDS,

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import httpx
+from sluice_base.network import open_client
 from sluice_core.api.load import load
 from sluice_kube.errors import ExternalError
 from sluice_operator.controller.rollouts import Rollouts
@@ -99,13 +100,8 @@ class ClusterDemo:
     def _request_prediction(self, request: Request) -> None:
         headers = {"content-type": "application/json"}
         try:
-            response = httpx.post(
-                self._url,
-                content=request.body,
-                headers=headers,
-                timeout=TIMEOUT_SECONDS,
-                trust_env=False,
-            )
+            with open_client(httpx.Client, timeout=TIMEOUT_SECONDS) as client:
+                response = client.post(self._url, content=request.body, headers=headers)
             problem = "" if response.is_success else f"HTTP {response.status_code} {response.text}"
         except httpx.HTTPError as error:
             problem = str(error)

@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
 
 import httpx
+from sluice_base.network import open_client
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import Label
@@ -127,9 +128,7 @@ class LoadGenerator:
         limits = httpx.Limits(
             max_connections=128, max_keepalive_connections=32, keepalive_expiry=None
         )
-        async with httpx.AsyncClient(
-            timeout=TIMEOUT_SECONDS, limits=limits, trust_env=False
-        ) as client:
+        async with open_client(httpx.AsyncClient, timeout=TIMEOUT_SECONDS, limits=limits) as client:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._submit_labels_regularly())
                 await self._send_at_rate(client, tasks)

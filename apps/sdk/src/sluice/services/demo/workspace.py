@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from pathlib import Path
 
+from sluice_base.processes import run_program
 from sluice_core.local.pid_file import read_pid_file
 from sluice_kube.errors import ExternalError
 from sluice_operator.backend.local.free_ports import require_free_port
@@ -93,14 +94,7 @@ def prepare_data(
     """
     for program in scenario.prepare:
         with show_activity(f"preparing data: {program}"):
-            ran = subprocess.run(
-                [sys.executable, program],
-                cwd=folder,
-                check=False,
-                capture_output=True,
-                text=True,
-                errors="replace",
-            )
+            ran = run_program([sys.executable, program], cwd=folder)
         if ran.returncode:
             raise ExternalError(
                 _format_failure(folder / program, ran), code="DataPreparationFailed"

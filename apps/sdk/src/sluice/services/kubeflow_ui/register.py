@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 import httpx
+from sluice_base.network import open_client
 from sluice_components.errors import ProjectError
 from sluice_components.retry import retry
 from sluice_pipelines.errors import KubeflowError, KubeflowUnavailableError
@@ -91,7 +92,7 @@ def main(arguments: Sequence[str] | None = None, pauses: Sequence[float] = PAUSE
     try:
         settings = parse_settings(given.settings, "kfp.pipelines")
         site = Site(settings=settings, variables=given.variable)
-        with httpx.Client(base_url=given.host, timeout=_TIMEOUT, trust_env=False) as api:
+        with open_client(httpx.Client, base_url=given.host, timeout=_TIMEOUT) as api:
             for form in (build_training_pipeline(site), build_prediction_pipeline(site)):
                 attempt = partial(register_pipeline, api, form)
                 version = retry(attempt, KubeflowUnavailableError, pauses)

@@ -12,7 +12,7 @@ import httpx
 from sluice_base.allowlist import format_host, is_url_listed
 from sluice_base.network import (
     accept_legacy_certificates,
-    build_client_options,
+    open_client,
 )
 from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 from sluice_base.text import Option, Text
@@ -167,7 +167,7 @@ def _build_headers(secret: Mapping[str, str]) -> dict[str, str]:
 async def _post(
     url: str, request: Any, headers: dict[str, str], authority: str | None, *, accepts_any: bool
 ) -> tuple[httpx.Response, bytearray]:
-    options = build_client_options(url)
+    options: dict[str, Any] = {}
     if authority:
         options["verify"] = accept_legacy_certificates(ssl.create_default_context(cadata=authority))
     kind, encoded = encode_request(request)
@@ -175,7 +175,7 @@ async def _post(
     method, sent = ("GET", None) if accepts_any and request is None else ("POST", encoded)
     async with (
         asyncio.timeout(TIMEOUT_SECONDS),
-        httpx.AsyncClient(timeout=2 * TIMEOUT_SECONDS, **options) as http,
+        open_client(httpx.AsyncClient, url, timeout=2 * TIMEOUT_SECONDS, **options) as http,
         http.stream(method, url, content=sent, headers=plain | headers) as response,
     ):
         async for chunk in response.aiter_bytes():

@@ -3,12 +3,12 @@
 import os
 import re
 import shutil
-import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 from textwrap import indent
 
 from pydantic import ValidationError
+from sluice_base.processes import run_program
 from sluice_core.api.governance import KeyUse, TrustedKey
 from sluice_core.signing.errors import SigningError
 from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey, read_key_file
@@ -65,7 +65,7 @@ def _would_be_committed(file: Path) -> bool:
     if (git := shutil.which("git")) is None:
         return False
     command = [git, "check-ignore", "--quiet", "--", f"./{file.name}"]
-    done = subprocess.run(command, cwd=file.parent, capture_output=True, check=False)
+    done = run_program(command, cwd=file.parent)
     return done.returncode == 1  # 128 outside a repository
 
 

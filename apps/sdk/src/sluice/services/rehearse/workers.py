@@ -7,7 +7,6 @@ their shutdown wait forever. Here, the calling thread does everything, with one 
 
 import os
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Generator, Iterator
@@ -17,6 +16,7 @@ from multiprocessing.connection import Connection, Pipe, wait
 from threading import Thread
 from typing import Final, TypeVar
 
+from sluice_base.processes import Child
 from sluice_base.text import Text
 from sluice_kube.errors import ExternalError
 
@@ -74,13 +74,8 @@ def _start_worker() -> Iterator[Connection]:
         # The worker inherits this mask, so Ctrl-C in a terminal cannot interrupt even its imports.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         try:
-            process = subprocess.Popen(
-                [sys.executable, "-P", "-m", __name__, str(theirs.fileno()), str(os.getpid())],
-                stdin=subprocess.DEVNULL,
-                pass_fds=[theirs.fileno()],
-            )
-            stack.callback(process.wait)
-            stack.callback(process.kill)
+            command = [sys.executable, "-P", "-m", __name__, str(theirs.fileno()), str(os.getpid())]
+            stack.enter_context(Child(command, pass_fds=[theirs.fileno()]))
         finally:
             theirs.close()
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import httpx
-from sluice_base.network import build_client_options
+from sluice_base.network import open_client
 from sluice_base.text import Text
 from sluice_client import Prediction, Predictor
 from sluice_client.v2 import PROBABILITIES
@@ -32,7 +32,7 @@ def open_predictor(
         if response.status_code == httpx.codes.TOO_MANY_REQUESTS:
             on_rate_limit()
 
-    with httpx.Client(event_hooks={"response": [observe]}, **build_client_options(url)) as http:
+    with open_client(httpx.Client, url, event_hooks={"response": [observe]}) as http:
         yield Predictor(url, name, retries=RETRIES, allow_extra=True, http_client=http, **options)
 
 

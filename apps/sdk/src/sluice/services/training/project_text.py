@@ -24,6 +24,7 @@ from sluice_components.project.own_code import find_own_code
 from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import Document, parse_document, read_text
+from sluice_package.atomic_write import replace_atomically
 
 from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.cluster.sources import list_local_files, list_local_tables
@@ -214,7 +215,8 @@ def save_project(text: str, base: Path, folder: Path) -> Path:
     folder.mkdir(parents=True, exist_ok=True)
     for to, source in copies.items():
         to.parent.mkdir(parents=True, exist_ok=True)
-        Path(shutil.copyfile(source, to.with_name(f".{to.name}.partial"))).replace(to)
+        with replace_atomically(to) as fresh:
+            shutil.copyfile(source, fresh)
     write_files({str(to): one for to, one in code.items() if not to.exists()}, Path())
     if not file.exists():
         write_project_file(file, text)

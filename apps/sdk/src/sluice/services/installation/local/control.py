@@ -1,7 +1,6 @@
 """Starts and stops a local installation."""
 
 import shutil
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ from threading import Lock, Thread
 
 from sluice_base.environment import read_user_variables
 from sluice_base.errors import CODE_MARK
+from sluice_base.processes import Child
 from sluice_core.errors import SpecError
 from sluice_core.local.exit_watch import watch_exit
 from sluice_core.local.process import Process
@@ -61,12 +61,10 @@ def start(
     metrics = ["--metrics-port", str(metrics_port)] if metrics_port else []
     with log.open("ab") as sink:
         begin = sink.tell()
-        child = subprocess.Popen(
+        child = Child(
             [*_server_command(home, port, workspace), *metrics, "--host", host],
             env=read_user_variables(),
-            stdin=subprocess.DEVNULL,
-            stdout=sink,
-            stderr=sink,
+            output=sink,
             start_new_session=True,
         )
     try:
