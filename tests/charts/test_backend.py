@@ -1,8 +1,7 @@
 """`global.backend` selects what the charts install."""
 
 import pytest
-from sluice.services.doctor.crds import check_crd_version
-from sluice.services.doctor.result import CheckStatus
+from sluice.services.doctor.crds import list_changes
 from support.charts.helm import (
     WITHOUT_SELDON,
     HelmError,
@@ -38,7 +37,7 @@ def test_without_seldon_new_deployments_get_the_kubernetes_type_and_doctor_accep
     wanted, seen = render_crd(), render_crd(WITHOUT_SELDON)
     backend = seen["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]["backend"]
     assert backend["default"]["type"] == backend["properties"]["type"]["default"] == "Kubernetes"
-    assert check_crd_version("", wanted, seen, "").status is CheckStatus.OK
+    assert list_changes(wanted, seen) == []
 
 
 def test_only_the_download_gets_the_keys_of_the_object_store():

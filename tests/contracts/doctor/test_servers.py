@@ -9,13 +9,20 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from sluice.services.doctor import prometheus, seldon
-from sluice.services.doctor.installation import Installation
+from sluice.services.doctor.backends import check_envoy
+from sluice.services.doctor.installation import Doctor
+from sluice.services.doctor.prometheus import check_prometheus
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.service import check_ledger, check_mlflow
+from sluice.services.doctor.services import check_ledger, check_mlflow
 from support.cli.printed import find_line
 from support.eventually import eventually
-from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_of
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    operator_deployment,
+    results_of,
+    site_of,
+)
 from support.ledger.postgres_server import PostgresServer, postgres
 from support.ledger.service import service
 from support.messages import assert_message
@@ -36,7 +43,7 @@ PROMETHEUS = "sluice-prometheus:9090"
 
 
 @contextmanager
-def site_before(service_and_port: str, url: str, **more: str) -> Iterator[Installation]:
+def site_before(service_and_port: str, url: str, **more: str) -> Iterator[Doctor]:
     """A site with an operator that has these settings, and one server behind a Service."""
     answers = {f"{APPS}/deployments": {"items": [operator_deployment(**SETTINGS, **more)]}}
     behind: Mapping[str, str] = {f"{NAMESPACED}/services/{service_and_port}/proxy": url}
@@ -74,22 +81,22 @@ def server(agent: Exporter, tmp_path_factory) -> Iterator[PrometheusServer]:
 
 
 @pytest.fixture(scope="module")
-def watching(server: PrometheusServer) -> Iterator[Installation]:
+def watching(server: PrometheusServer) -> Iterator[Doctor]:
     with site_before(PROMETHEUS, server.url) as site:
         yield site
 
 
-def watched(site: Installation) -> dict[str, CheckResult]:
-    return {one.object: one for one in prometheus.check(site)}
+def watched(site: Doctor) -> dict[str, CheckResult]:
+    return {one.object: one for one in results_of(check_prometheus, site)}
 
 
-def watched_with(name: str, site: Installation) -> dict[str, CheckResult]:
+def watched_with(name: str, site: Doctor) -> dict[str, CheckResult]:
     """Repeat the checks until they have this result, because a scrape or a request may be late."""
     return eventually(lambda: found if name in (found := watched(site)) else None)
 
 
 def test_a_real_prometheus_reports_its_targets_and_series(
-    watching: Installation, agent: Exporter
+    watching: Doctor, agent: Exporter
 ) -> None:
     before = watched_with("targets seldon-agents", watching)
     assert_message(before["targets seldon-agents"].message, 1)
@@ -103,9 +110,7 @@ def test_a_real_prometheus_reports_its_targets_and_series(
     eventually(counted, within=20)
 
 
-def test_a_real_prometheus_reports_why_a_target_is_down(
-    watching: Installation, agent: Exporter
-) -> None:
+def test_a_real_prometheus_reports_why_a_target_is_down(watching: Doctor, agent: Exporter) -> None:
     def refused() -> CheckResult | None:
         found = watched(watching).get("target seldon-agents sluice-0")
         return found if found and "connection refused" in found.message else None
@@ -146,7 +151,7 @@ def test_a_multi_tenant_store_is_queried_with_the_operators_tenant(
             )
             assert_message(watched(site)["service sluice-prometheus"].message)
         with site_before(PROMETHEUS, gate.url) as site:
-            (refused,) = prometheus.check(site)
+            (refused,) = results_of(check_prometheus, site)
     assert refused.status is CheckStatus.FAILURE
     assert_message(refused.message, "settings.prometheusHeaders")
 
@@ -164,20 +169,20 @@ def test_a_real_ledger_fails_when_its_database_is_gone(
         service(database.database(), tmp_path) as address,
         site_before("sluice-ledger:8080", address.url) as site,
     ):
-        (well,) = check_ledger(site)
+        (well,) = results_of(check_ledger, site)
         database.kill()
-        (ill,) = check_ledger(site)
+        (ill,) = results_of(check_ledger, site)
     assert (well.status, ill.status) == (CheckStatus.OK, CheckStatus.FAILURE)
     find_line(ill.message, "/readyz", " 50")
 
 
 def test_a_real_mlflow_passes_the_check_under_its_service_name(tmp_path: Path) -> None:
     with mlflow_server(tmp_path) as url, site_before("sluice-mlflow:5000", url) as site:
-        (found,) = check_mlflow(site)
+        (found,) = results_of(check_mlflow, site)
     assert found.status is CheckStatus.OK
 
 
 def test_a_real_envoy_reports_its_route_versions(tmp_path: Path) -> None:
     with RouteEnvoy(tmp_path) as envoy, site_before("seldon-mesh:9003", envoy.url) as site:
-        found = list(seldon.check_envoy(site))
+        found = results_of(check_envoy, site)
     assert [one.status for one in found] == [CheckStatus.OK]

@@ -4,22 +4,29 @@ It covers what a real one cannot simulate: old versions, services behind a proxy
 """
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urlsplit
 
 import httpx
 from kubernetes.client import Configuration
-from sluice.services.doctor.installation import Installation
+from sluice.services.doctor.checks import CHECKS
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.installation import Doctor
 from sluice.services.doctor.reader import Reader
+from sluice.services.doctor.result import CheckResult
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_kube.client import KubernetesClient
 
 Answers = Mapping[str, Any]
-"""By path: a body to return with 200, or a pair of status and body. Other paths return 404."""
+"""By path: a body to return with 200, or a pair of status and body. Other paths return 404.
+
+A path with a query overrides the one without.
+For a POST, it is a function that returns either for the body of the request.
+"""
 NAMESPACED = "/api/v1/namespaces/sluice"
 PUBLIC_NAME = "kubernetes.example.org:6443"
 APPS = "/apis/apps/v1/namespaces/sluice"
@@ -38,7 +45,15 @@ class _Handler(BaseHTTPRequestHandler):
             if self.path.startswith(prefix):
                 self._pass_on(url + self.path.removeprefix(prefix))
                 return
-        given = self.server.answers.get(urlsplit(self.path).path, (404, refused("no such path")))
+        general = self.server.answers.get(urlsplit(self.path).path, _NO_PATH)
+        self._respond(self.server.answers.get(unquote(self.path), general))
+
+    def do_POST(self) -> None:
+        assert isinstance(self.server, _Server)
+        body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        self._respond(self.server.answers.get(self.path, lambda _: _NO_PATH)(body))
+
+    def _respond(self, given: Any) -> None:
         code, body = given if isinstance(given, tuple) else (200, given)
         text = body if isinstance(body, str) else json.dumps(body)
         self.send_response(code)
@@ -60,6 +75,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 class _Server(ThreadingHTTPServer):
     daemon_threads = True
+    request_queue_size = 64
 
     def __init__(self, answers: Answers, behind: Mapping[str, str]) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -68,7 +84,7 @@ class _Server(ThreadingHTTPServer):
 
 
 @contextmanager
-def site_of(answers: Answers, behind: Mapping[str, str] | None = None) -> Iterator[Installation]:
+def site_of(answers: Answers, behind: Mapping[str, str] | None = None) -> Iterator[Doctor]:
     """A site whose API server returns these responses, and proxies requests below some paths."""
     server = _Server({**NO_WORKLOADS, **answers}, behind or {})
     thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
@@ -81,9 +97,25 @@ def site_of(answers: Answers, behind: Mapping[str, str] | None = None) -> Iterat
         thread.join()
 
 
-def site_at(host: str) -> Installation:
+def results_of(check: Callable[[Doctor], None], site: Doctor) -> list[CheckResult]:
+    """The results of one check."""
+    return site.run(next((key for key in CHECKS if CHECKS[key] is check), Group.CLUSTER), check)
+
+
+def examine(check: Callable[[Doctor], None], answers: Answers) -> list[CheckResult]:
+    """The results of one check, at a site whose API server returns these responses."""
+    with site_of(answers) as site:
+        return results_of(check, site)
+
+
+def listing(*items: Any) -> dict[str, Any]:
+    """The response to a request for a list."""
+    return {"items": list(items)}
+
+
+def site_at(host: str) -> Doctor:
     """A site that is configured with this API server address."""
-    return Installation(
+    return Doctor(
         Reader(KubernetesClient(Configuration(host=host))),
         SuggestedCommands(namespace="sluice", release="sluice"),
     )
@@ -92,6 +124,10 @@ def site_at(host: str) -> Installation:
 def refused(message: str, code: int = 404) -> dict[str, Any]:
     """A rejection in the API server's own format."""
     return {"kind": "Status", "status": "Failure", "message": message, "code": code}
+
+
+_NO_PATH = (404, refused("no such path"))
+FORBIDDEN = (403, refused("forbidden", 403))
 
 
 def operator_deployment(**settings: str) -> dict[str, Any]:

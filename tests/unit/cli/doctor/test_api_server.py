@@ -4,38 +4,38 @@ from http import HTTPStatus
 
 import pytest
 import yaml
-from sluice.services.doctor.api_server import (
-    OLDEST_VERSION,
-    REQUIRED_PERMISSIONS,
-    check_namespace,
-    check_permissions,
-    check_server_version,
-)
 from sluice.services.doctor.checks import run_checks
-from sluice.services.doctor.reader import Answer, Unknown
-from sluice.services.doctor.result import CheckStatus, Group
-from sluice.services.doctor.suggested_commands import SuggestedCommands
+from sluice.services.doctor.cluster import OLDEST_VERSION, check_cluster, check_server
+from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from support.house import ROOT
-from support.kube.canned_api import refused, site_of
+from support.kube.canned_api import NAMESPACED, examine, refused, site_of
 from support.messages import assert_message
 
-REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
-HOST = "https://there:6443"
+REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
-def greeting(version: str) -> Answer:
-    return Answer(code=200, body=f'{{"gitVersion": "{version}"}}'.encode())
+def greeted(response: object) -> CheckResult:
+    (found,) = examine(check_server, {"/version": response})
+    return found
+
+
+def reviewed(may) -> CheckResult:
+    def review(body):
+        return {"status": {"allowed": may(body["spec"]["resourceAttributes"])}}
+
+    return examine(check_cluster, {REVIEWS: review})[2]
 
 
 @pytest.mark.parametrize("version", ["v1.30.0", "v1.34.4", "v1.31.2-gke.100", "v2.0.0"])
 def test_a_version_that_the_charts_support_is_ok(version):
-    found = check_server_version(greeting(version), HOST, REMEDY)
-    assert (found.status, found.object) == (CheckStatus.OK, HOST)
+    found = greeted({"gitVersion": version})
+    assert found.status is CheckStatus.OK
+    assert found.object.startswith("http://127.0.0.1:")
 
 
 @pytest.mark.parametrize("version", ["v1.29.14", "v1.9.0", "v0.31.0"])
 def test_an_older_version_is_a_failure(version):
-    found = check_server_version(greeting(version), HOST, REMEDY)
+    found = greeted({"gitVersion": version})
     assert found.status is CheckStatus.FAILURE
     assert version in found.message
     assert found.next_command == "kubectl version"
@@ -47,14 +47,14 @@ def test_the_oldest_supported_version_matches_the_chart():
 
 
 def test_a_server_that_is_not_kubernetes_is_a_failure():
-    found = check_server_version(Answer(code=200, body=b"<html>hello</html>"), HOST, REMEDY)
+    found = greeted("<html>hello</html>")
     assert found.status is CheckStatus.FAILURE
     assert_message(found.message)
     assert found.next_command == "kubectl config get-contexts"
 
 
 def test_an_expired_login_is_distinguished_from_an_unavailable_server():
-    found = check_server_version(Answer(code=HTTPStatus.UNAUTHORIZED), HOST, REMEDY)
+    found = greeted((HTTPStatus.UNAUTHORIZED, ""))
     assert (found.status, found.next_command) == (CheckStatus.FAILURE, "kubectl auth whoami")
 
 
@@ -81,14 +81,14 @@ def test_only_the_selected_groups_are_checked():
 
 
 def test_a_missing_namespace_suggests_the_install_command():
-    found = check_namespace(None, "sluice", REMEDY)
+    found = examine(check_cluster, {})[1]
     assert (found.status, found.object) == (CheckStatus.FAILURE, "namespace sluice")
     assert found.next_command.startswith("helm upgrade --install sluice helm/sluice")
 
 
 def test_a_terminating_namespace_is_a_failure():
     body = {"metadata": {"name": "sluice", "deletionTimestamp": "2026-01-01T00:00:00Z"}}
-    found = check_namespace(body, "sluice", REMEDY)
+    found = examine(check_cluster, {NAMESPACED: body})[1]
     assert (found.status, found.next_command) == (
         CheckStatus.FAILURE,
         "kubectl describe namespace sluice",
@@ -96,25 +96,22 @@ def test_a_terminating_namespace_is_a_failure():
 
 
 def test_each_missing_permission_is_listed():
-    may: dict = dict.fromkeys(REQUIRED_PERMISSIONS, True) | {
-        REQUIRED_PERMISSIONS[0]: False,
-        REQUIRED_PERMISSIONS[3]: False,
-    }
-    found = check_permissions(may, REMEDY)
+    missing = {("list", "pods", ""), ("get", "services", "proxy")}
+    found = reviewed(lambda one: (one["verb"], one["resource"], one["subresource"]) not in missing)
     assert found.status is CheckStatus.FAILURE
     assert_message(found.message, "list pods", "get services/proxy")
     assert found.next_command == "kubectl auth can-i --list --namespace sluice"
 
 
 def test_missing_cluster_wide_permissions_are_only_a_warning():
-    may: dict = {look: not look.everywhere for look in REQUIRED_PERMISSIONS}
-    found = check_permissions(may, REMEDY)
+    def may(right):
+        return right["namespace"] == "sluice"
+
+    found = reviewed(may)
     assert found.status is CheckStatus.WARNING
     assert "list storageclasses.storage.k8s.io" in found.message
 
 
 def test_unknown_permissions_neither_pass_nor_fail():
-    may: dict = dict.fromkeys(
-        REQUIRED_PERMISSIONS, Unknown(why=refused("busy")["message"], code=500)
-    )
-    assert check_permissions(may, REMEDY).status is CheckStatus.NOT_ASKED
+    found = examine(check_cluster, {REVIEWS: lambda _: (500, refused("busy", 500))})[2]
+    assert (found.object, found.status) == ("your rights", CheckStatus.NOT_ASKED)

@@ -4,20 +4,20 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
-from sluice.services.doctor.crds import (
-    SELDON_1,
-    SELDON_2,
-    check_crd,
-    check_seldon_crds,
-    find_differences,
-)
-from sluice.services.doctor.reader import Unknown
+from sluice.services.doctor import crds
+from sluice.services.doctor.crds import SELDON_1, SELDON_2, check_crds, find_differences
 from sluice.services.doctor.result import CheckStatus
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
-from support.kube.canned_api import operator_deployment, site_at
+from support.kube.canned_api import (
+    APPS,
+    FORBIDDEN,
+    examine,
+    listing,
+    operator_deployment,
+)
 from support.messages import assert_message
 
-SITE = site_at("http://127.0.0.1:9")
+CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WANTED = build_definition(MODEL_DEPLOYMENT)
 NAME = "customresourcedefinition modeldeployments.sluice.dev"
 ACCEPTED = [{"type": kind, "status": "True"} for kind in ("NamesAccepted", "Established")]
@@ -32,9 +32,15 @@ def schema(definition: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def judged(seen: Any) -> tuple[CheckStatus, str, str]:
-    SITE.__dict__["workloads"] = []
-    found = check_crd(WANTED, seen, SITE)
+@pytest.fixture(autouse=True)
+def _check_one_kind(monkeypatch):
+    """Save the time that building all other CRDs takes."""
+    monkeypatch.setattr(crds, "RESOURCES", [MODEL_DEPLOYMENT])
+
+
+def judged(seen: Any, *workloads: Any) -> tuple[CheckStatus, str, str]:
+    answers = {f"{CRDS}/modeldeployments.sluice.dev": seen} if seen else {}
+    found = examine(check_crds, answers | {f"{APPS}/deployments": listing(*workloads)})[0]
     assert found.object == NAME
     return found.status, found.message, found.next_command
 
@@ -51,8 +57,7 @@ def test_a_missing_crd_suggests_installing_the_release():
 
 
 def test_a_crd_missing_from_a_release_suggests_upgrading_it():
-    SITE.__dict__["workloads"] = [operator_deployment()]
-    step = check_crd(WANTED, None, SITE).next_command
+    step = judged(None, operator_deployment())[2]
     assert step.startswith("helm upgrade --install sluice helm/operator --reset-then-reuse-values")
 
 
@@ -113,7 +118,7 @@ def test_a_version_that_is_not_served_and_stored_is_a_failure(switch):
 
 
 def test_an_unreadable_crd_neither_passes_nor_fails():
-    verdict, said, step = judged(Unknown(why="forbidden", code=403))
+    verdict, said, step = judged(FORBIDDEN)
     assert (verdict, said) == (CheckStatus.NOT_ASKED, "forbidden")
     assert step == "kubectl auth can-i --list --namespace sluice"
 
@@ -126,8 +131,8 @@ def test_differences_follow_the_order_of_the_expected_schema():
 
 
 def seldon(*there: str) -> dict[str, CheckStatus]:
-    seen = {name: {} if name in there else None for name in (*SELDON_2, SELDON_1)}
-    found = {one.object: one for one in check_seldon_crds(seen, SITE.commands)}
+    results = examine(check_crds, {f"{CRDS}/{name}": {} for name in there})
+    found = {one.object: one for one in results[1:]}
     for one in found.values():
         assert one.status is not CheckStatus.FAILURE or "seldon-core-v2-crds" in one.next_command
     return {name.removeprefix("customresourcedefinition "): f.status for name, f in found.items()}

@@ -5,11 +5,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sluice.services.doctor.front import HOSTS, check
+from sluice.services.doctor.front import HOSTS, check_front
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.gateway.front_site import build_certificate, resolving
 from support.gateway.identity_provider import IdentityProvider
-from support.kube.canned_api import APPS, refused, site_of
+from support.kube.canned_api import APPS, refused, results_of, site_of
 from support.messages import assert_message
 from support.serving.process import free_ports
 
@@ -24,7 +24,7 @@ def examine(hosts: str = "", others: dict[str, Any] | None = None) -> CheckResul
     labels = {"app.kubernetes.io/name": "front"}
     proxy = {"metadata": {"name": "sluice-front", "labels": labels, "annotations": {HOSTS: hosts}}}
     with site_of({f"{APPS}/deployments": {"items": [proxy]}, **(others or {})}) as installation:
-        (found,) = check(installation)
+        (found,) = results_of(check_front, installation)
     return found
 
 
@@ -34,7 +34,9 @@ def build_object(created: str = LONG_AGO, **status: Any) -> dict[str, Any]:
 
 def test_a_release_without_hosts_has_nothing_to_check() -> None:
     with site_of({}) as installation:
-        assert [one.status for one in check(installation)] == [CheckStatus.NOT_INSTALLED]
+        assert [one.status for one in results_of(check_front, installation)] == [
+            CheckStatus.NOT_INSTALLED
+        ]
 
 
 @pytest.mark.parametrize(

@@ -2,11 +2,16 @@
 
 import pytest
 from sluice.services.doctor.checks import run_checks
+from sluice.services.doctor.cluster import EXTERNAL_METRICS, check_hosting
 from sluice.services.doctor.group import Group
-from sluice.services.doctor.hosting import EXTERNAL_METRICS, check
 from sluice.services.doctor.result import CheckStatus
 from support.cli.forwarded_installation import build_gateway
-from support.kube.canned_api import APPS, NAMESPACED, site_of
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    results_of,
+    site_of,
+)
 
 DEPLOYMENTS = "/apis/sluice.dev/v1alpha1/modeldeployments"
 POLICIES = "/apis/security.istio.io/v1beta1/namespaces/{}/peerauthentications"
@@ -18,7 +23,7 @@ OWN = {"selector": {"matchLabels": {"app": "gateway"}}}
 
 def find(answers, version="v1.99.0"):
     with site_of({"/version": {"gitVersion": version}, **answers}) as site:
-        return list(check(site))
+        return results_of(check_hosting, site)
 
 
 def gateway_pod(annotations=None, address="10.0.0.7", listens="0.0.0.0"):

@@ -2,8 +2,15 @@
 
 import pytest
 from sluice.services.doctor.result import CheckStatus
-from sluice.services.doctor.service import check_mlflow
-from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, refused, site_of
+from sluice.services.doctor.services import check_mlflow
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    operator_deployment,
+    refused,
+    results_of,
+    site_of,
+)
 
 HEALTH = f"{NAMESPACED}/services/mlflow:5000/proxy/health"
 POLICIES = "/apis/networking.k8s.io/v1/namespaces/sluice/networkpolicies"
@@ -28,7 +35,7 @@ def find_warnings(changes):
         HEALTH: "OK",
     }
     with site_of(answers | policies(NEIGHBOURS) | changes) as site:
-        return [one for one in check_mlflow(site) if one.status is CheckStatus.WARNING]
+        return [one for one in results_of(check_mlflow, site) if one.status is CheckStatus.WARNING]
 
 
 def test_a_plugin_that_ignores_policies_is_reported():

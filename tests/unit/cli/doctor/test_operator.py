@@ -4,18 +4,26 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice.services.doctor.installation import read_operator_settings
-from sluice.services.doctor.operator import check, check_deployments, check_lease, format_problems
+from sluice.services.doctor.controllers import check_operator
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from support.kube.canned_api import operator_deployment, site_of
+from support.kube.canned_api import (
+    APPS,
+    examine,
+    listing,
+    operator_deployment,
+    results_of,
+    site_of,
+)
 from support.messages import assert_message
 
 LOGS = "kubectl logs deployment/sluice-operator --tail 50 --namespace sluice"
 
 
 def judged(lease: dict[str, Any] | None) -> CheckResult:
-    with site_of({"/version": {"gitVersion": "v1.34.0"}}) as site:
-        return check_lease(lease, read_operator_settings(operator_deployment()), site)
+    path = "/apis/coordination.k8s.io/v1/namespaces/sluice/leases/sluice-operator"
+    operator = operator_deployment(lease_namespace="sluice")
+    answers = {f"{APPS}/deployments": listing(operator)} | ({path: lease} if lease else {})
+    return examine(check_operator, answers)[0]
 
 
 def lease(holder: str, **ago: float) -> dict[str, Any]:
@@ -56,20 +64,27 @@ def deployment(**conditions: str) -> dict[str, Any]:
     }
 
 
+def reported(body: dict[str, Any]) -> CheckResult:
+    _, found = examine(
+        check_operator, {"/apis/sluice.dev/v1alpha1/modeldeployments": listing(body)}
+    )
+    return found
+
+
 def test_conditions_that_need_attention_are_reported():
-    found = format_problems(deployment(Stalled="True", MetricsAvailable="False", Ready="False"))
-    stalled, unavailable = found
+    found = reported(deployment(Stalled="True", MetricsAvailable="False", Ready="False"))
+    stalled, unavailable = found.message.split("; ")
     assert_message(stalled, "Stalled", "True", "Because", "it is so")
     assert_message(unavailable, "MetricsAvailable", "False", "Because", "it is so")
 
 
 def test_healthy_and_unknown_conditions_are_not_reported():
-    assert format_problems(deployment(Stalled="False", MetricsAvailable="Unknown")) == ()
+    found = reported(deployment(Stalled="False", MetricsAvailable="Unknown"))
+    assert found.status is CheckStatus.OK
 
 
 def test_a_stalled_modeldeployment_is_reported():
-    with site_of({}) as site:
-        (found,) = check_deployments([deployment(Stalled="True")], site)
+    found = reported(deployment(Stalled="True"))
     assert (found.status, found.object) == (CheckStatus.FAILURE, "modeldeployment shop/churn")
     assert found.next_command == (
         "kubectl describe modeldeployments.sluice.dev churn --namespace shop"
@@ -78,7 +93,7 @@ def test_a_stalled_modeldeployment_is_reported():
 
 def test_checks_are_skipped_without_the_crd():
     with site_of({}) as site:
-        verdicts = [one.status for one in check(site)]
+        verdicts = [one.status for one in results_of(check_operator, site)]
     assert verdicts == [CheckStatus.NOT_INSTALLED, CheckStatus.NOT_ASKED]
 
 
@@ -97,6 +112,5 @@ def test_a_new_rollout_without_metrics_is_only_a_warning(condition, seconds, ver
     since = (datetime.now(UTC) - timedelta(seconds=seconds)).isoformat()
     for one in body["status"]["conditions"]:
         one["lastTransitionTime"] = since
-    with site_of({}) as site:
-        (found,) = check_deployments([body], site)
+    found = reported(body)
     assert found.status is verdict

@@ -1,26 +1,48 @@
 """Which permissions are checked, and how a missing one is reported."""
 
-from sluice.services.doctor.installation import read_operator_settings
-from sluice.services.doctor.permissions import (
-    check,
-    check_account,
-    list_operator_permissions,
-    list_runner_permissions,
-)
-from sluice.services.doctor.reader import Unknown
-from sluice.services.doctor.result import CheckStatus
+from sluice.services.doctor.controllers import check_rights
+from sluice.services.doctor.installation import Right
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice_components.rbac import PERMISSIONS as RUNNER_PERMISSIONS
+from sluice_components.rbac import ROLE_NAME, SERVICE_ACCOUNT
 from sluice_operator.kube.rbac import PERMISSIONS
 from support.cli.printed import find_numbers
-from support.kube.canned_api import operator_deployment, site_at, site_of
+from support.kube.canned_api import (
+    APPS,
+    FORBIDDEN,
+    NAMESPACED,
+    examine,
+    listing,
+    operator_deployment,
+    results_of,
+    site_of,
+)
 from support.messages import assert_message
 
-SITE = site_at("http://127.0.0.1:9")
-SITE.__dict__["workloads"] = [operator_deployment()]
+REVIEWS = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
 
 
-def rights(**settings: str):
-    return list_operator_permissions(read_operator_settings(operator_deployment(**settings)))
+def reviewed(may, **settings: str) -> tuple[CheckResult, dict[str, list[Right]]]:
+    """Return the result for the operator, and the rights that were reviewed for each account."""
+    asked: dict[str, list[Right]] = {"operator": [], "pipeline": []}
+
+    def review(body):
+        is_pipeline = body["spec"]["user"] == f"system:serviceaccount:sluice:{SERVICE_ACCOUNT}"
+        right = Right(**body["spec"]["resourceAttributes"])
+        asked["pipeline" if is_pipeline else "operator"].append(right)
+        return {"status": {"allowed": may(right)}}
+
+    answers = {
+        f"{APPS}/deployments": listing(operator_deployment(**settings)),
+        f"/apis/rbac.authorization.k8s.io/v1/namespaces/sluice/roles/{ROLE_NAME}": {},
+        f"{NAMESPACED}/serviceaccounts/{SERVICE_ACCOUNT}": {"kind": "ServiceAccount"},
+        REVIEWS: review,
+    }
+    return examine(check_rights, answers)[0], asked
+
+
+def rights(**settings: str) -> list[Right]:
+    return reviewed(lambda _: True, **settings)[1]["operator"]
 
 
 def test_every_operator_permission_is_checked():
@@ -42,35 +64,31 @@ def test_an_operator_of_two_namespaces_is_checked_in_both():
 
 
 def test_every_pipeline_permission_is_checked():
-    asked = {(r.group, r.resource, r.verb) for r in list_runner_permissions("ml")}
+    asked = {(r.group, r.resource, r.verb) for r in reviewed(lambda _: True)[1]["pipeline"]}
     table = {(g.partition("/")[0], p, v) for g, p, verbs in RUNNER_PERMISSIONS for v in verbs}
     assert asked == table
 
 
 def test_a_missing_permission_is_reported_with_the_upgrade_command():
-    given = rights()
-    asked: dict = dict.fromkeys(given, True)
-    lost = next(r for r in given if (r.resource, r.verb) == ("experiments", "patch"))
-    found = check_account("sluice-operator", asked | {lost: False}, SITE)
+    found, _ = reviewed(lambda r: (r.resource, r.verb) != ("experiments", "patch"))
     assert (found.status, found.object) == (CheckStatus.FAILURE, "serviceaccount sluice-operator")
     assert_message(found.message, "patch experiments.mlops.seldon.io")
     assert found.next_command.startswith("helm upgrade --install sluice helm/operator")
 
 
 def test_many_missing_permissions_are_grouped_by_resource_and_counted():
-    asked: dict = dict.fromkeys(rights(), False)
-    resources = {(r.resource, r.subresource) for r in asked}
-    said = check_account("sluice-operator", asked, SITE).message
+    resources = {(r.resource, r.subresource) for r in rights()}
+    said = reviewed(lambda _: False)[0].message
     assert find_numbers(said) == [len(resources) - 4]
     assert_message(said, "get, list, watch, patch modeldeployments.sluice.dev")
 
 
 def test_a_forbidden_access_review_skips_the_check():
-    asked: dict = dict.fromkeys(rights(), Unknown(why="forbidden", code=403))
-    assert check_account("sluice-operator", asked, SITE).status is CheckStatus.NOT_ASKED
+    answers = {f"{APPS}/deployments": listing(operator_deployment()), REVIEWS: lambda _: FORBIDDEN}
+    assert examine(check_rights, answers)[0].status is CheckStatus.NOT_ASKED
 
 
 def test_missing_deploy_permissions_for_pipelines_are_not_a_failure():
     with site_of({}) as site:
-        verdicts = {one.object: one.status for one in check(site)}
+        verdicts = {one.object: one.status for one in results_of(check_rights, site)}
     assert set(verdicts.values()) == {CheckStatus.NOT_INSTALLED}

@@ -3,18 +3,19 @@
 import json
 import subprocess
 import sys
+from functools import partial
 from io import StringIO
 from pathlib import Path
 
 import pytest
 from rich.console import Console
 from sluice.services.doctor.diagnosis import has_failures, to_dict
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group, ResultFactory
+from sluice.services.doctor.result import CheckResult, CheckStatus, Group
 from sluice_cli.doctor import print_results
 from support.kube.canned_api import site_of
 
 SLUICE = Path(sys.executable).with_name("sluice")
-SAY = ResultFactory(Group.RELEASE)
+say = partial(CheckResult, Group.RELEASE)
 STEP = "kubectl describe pod sluice-ledger-7c9f8d6b5-x2x4p --namespace sluice --context production"
 
 
@@ -25,31 +26,38 @@ def printed(*findings: CheckResult) -> str:
 
 
 def test_a_command_is_never_wrapped_across_lines():
-    assert f"\n  {STEP}\n" in printed(SAY.failure("pod x", "ill", STEP))
+    assert f"\n  {STEP}\n" in printed(say("pod x", CheckStatus.FAILURE, "ill", STEP))
 
 
 def test_a_command_for_several_objects_is_printed_once():
-    text = printed(SAY.failure("pod x", "ill", STEP), SAY.warning("pod y", "weak", STEP))
+    text = printed(
+        say("pod x", CheckStatus.FAILURE, "ill", STEP),
+        say("pod y", CheckStatus.WARNING, "weak", STEP),
+    )
     assert text.count(STEP) == 1
     assert "failure pod x, warning pod y:" in text
 
 
 def test_external_messages_are_not_parsed_as_markup():
-    assert "[bold]" in printed(SAY.failure("pod x", "[bold] is unknown", STEP))
+    assert "[bold]" in printed(say("pod x", CheckStatus.FAILURE, "[bold] is unknown", STEP))
 
 
 def test_a_multiline_message_becomes_one_line():
-    assert SAY.ok("pod x", "one\n  two").message == "one two"
+    assert say("pod x", CheckStatus.OK, "one\n  two").message == "one two"
 
 
 def test_only_a_failure_fails_the_report():
-    others = [SAY.ok("a", ""), SAY.warning("b", "", STEP), SAY.not_asked("c", "")]
+    others = [
+        say("a", CheckStatus.OK, ""),
+        say("b", CheckStatus.WARNING, "", STEP),
+        say("c", CheckStatus.NOT_ASKED, ""),
+    ]
     assert not has_failures(others)
-    assert has_failures([*others, SAY.failure("d", "", STEP)])
+    assert has_failures([*others, say("d", CheckStatus.FAILURE, "", STEP)])
 
 
 def test_json_output_includes_every_finding():
-    found = to_dict([SAY.ok("a", "well"), SAY.failure("b", "ill", STEP)])
+    found = to_dict([say("a", CheckStatus.OK, "well"), say("b", CheckStatus.FAILURE, "ill", STEP)])
     assert found["counts"] == {"ok": 1, "failure": 1}
     assert [one["next"] for one in found["findings"]] == [None, STEP]
 

@@ -3,23 +3,22 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice.services.doctor.model_servers import check_model_servers
+from sluice.services.doctor.backends import check_backends, check_model_servers
+from sluice.services.doctor.reader import Answer
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.seldon import (
-    RUNTIME,
-    check,
-    check_managed_objects,
-    check_presence,
-    not_ready_reason,
-    stuck_reason,
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    examine,
+    listing,
+    operator_deployment,
+    results_of,
+    site_of,
 )
-from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
-from support.kube.canned_api import APPS, NAMESPACED, operator_deployment, site_at, site_of
 from support.messages import assert_message
 from support.seldon.states import condition
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-SITE = site_at("http://127.0.0.1:9")
 SELDON = "/apis/mlops.seldon.io/v1alpha1"
 
 
@@ -42,8 +41,17 @@ def runtime(*conditions: dict[str, Any]) -> dict[str, Any]:
 
 
 def present(*found: dict[str, Any]) -> CheckResult:
-    (finding,) = check_presence(RUNTIME, list(found), SITE)
-    return finding
+    return examine(check_backends, {f"{SELDON}/namespaces/sluice/seldonruntimes": listing(*found)})[
+        0
+    ]
+
+
+def managed(body: dict[str, Any]) -> CheckResult:
+    """Return the result for a Model, at the time `NOW`."""
+    with site_of({f"{SELDON}/models": listing(body)}) as site:
+        site.version_response = Answer(code=200, at=NOW)
+        _, found = results_of(check_backends, site)
+    return found
 
 
 def test_a_ready_runtime_is_ok():
@@ -78,35 +86,32 @@ def test_a_missing_runtime_is_a_failure():
 
 
 def test_a_loading_model_has_a_grace_period():
-    assert not_ready_reason(SELDON_MODEL, model("ModelProgressing", ago(minutes=4)), NOW) == ""
+    assert managed(model("ModelProgressing", ago(minutes=4))).status is CheckStatus.OK
 
 
 def test_a_model_that_loads_for_too_long_is_stuck():
-    assert "rclone" in not_ready_reason(
-        SELDON_MODEL, model("ModelProgressing", ago(minutes=6)), NOW
-    )
+    assert "rclone" in managed(model("ModelProgressing", ago(minutes=6))).message
 
 
 def test_a_failed_model_is_stuck_immediately():
-    assert "ModelFailed" in not_ready_reason(SELDON_MODEL, model("ModelFailed"), NOW)
+    assert "ModelFailed" in managed(model("ModelFailed")).message
 
 
 def test_a_stuck_deletion_names_its_finalizer():
     going = {"deletionTimestamp": ago(hours=1), "finalizers": ["seldon.model.finalizer"]}
-    assert "seldon.model.finalizer" in stuck_reason(model("ModelAvailable", **going), NOW)
-    assert stuck_reason(model("ModelAvailable", deletionTimestamp=ago(minutes=1)), NOW) == ""
+    assert "seldon.model.finalizer" in managed(model("ModelAvailable", **going)).message
+    recent = model("ModelAvailable", deletionTimestamp=ago(minutes=1))
+    assert managed(recent).status is CheckStatus.OK
 
 
 def test_a_stuck_model_is_reported_with_its_namespace():
-    with site_of({"/version": {"gitVersion": "v1.34.0"}}) as site:
-        (found,) = check_managed_objects(SELDON_MODEL, [model("ModelFailed")], site)
+    found = managed(model("ModelFailed"))
     assert (found.status, found.object) == (CheckStatus.FAILURE, "model shop/churn-1")
     assert found.next_command == "kubectl describe models.mlops.seldon.io churn-1 --namespace shop"
 
 
 def test_healthy_models_are_counted():
-    with site_of({"/version": {"gitVersion": "v1.34.0"}}) as site:
-        (found,) = check_managed_objects(SELDON_MODEL, [model("ModelAvailable")], site)
+    found = managed(model("ModelAvailable"))
     assert found.status is CheckStatus.OK
     assert_message(found.message, 1)
 
@@ -120,7 +125,9 @@ def envoy(body: Any) -> CheckResult:
         f"{NAMESPACED}/services/seldon-mesh:9003/proxy/config_dump": body,
     }
     with site_of(answers) as site:
-        return next(one for one in check(site) if one.object == "service seldon-mesh")
+        return next(
+            one for one in results_of(check_backends, site) if one.object == "service seldon-mesh"
+        )
 
 
 def test_an_envoy_that_returns_its_routes_is_ok():
@@ -146,13 +153,17 @@ def test_a_relay_whose_host_was_removed_from_the_list_is_a_warning():
         f"{APPS}/deployments": list_annotated("location", workloads),
     }
     with site_of(answers) as site:
-        (found,) = (one for one in check_model_servers(site) if one.status is not CheckStatus.OK)
+        (found,) = (
+            one for one in results_of(check_model_servers, site) if one.status is not CheckStatus.OK
+        )
     assert (found.status, found.object) == (CheckStatus.WARNING, "deployment old")
 
 
 def test_checks_are_skipped_without_the_seldon_crds():
     with site_of({}) as site:
-        assert {one.status for one in check(site)} == {CheckStatus.NOT_INSTALLED}
+        assert {one.status for one in results_of(check_backends, site)} == {
+            CheckStatus.NOT_INSTALLED
+        }
 
 
 def test_a_server_that_waits_for_a_secret_is_reported_with_its_name():
@@ -167,8 +178,12 @@ def test_a_server_that_waits_for_a_secret_is_reported_with_its_name():
         "metadata": {"name": "sluice"},
         "status": {"conditions": [condition("Ready", happy=False, message="StatefulSet")]},
     }
-    with site_of({f"{NAMESPACED}/pods": {"items": [pod]}}) as site:
-        (found,) = check_presence(SELDON_SERVER, [server], site)
+    answers = {
+        f"{NAMESPACED}/pods": listing(pod),
+        f"{SELDON}/namespaces/sluice/seldonruntimes": listing(),
+        f"{SELDON}/namespaces/sluice/servers": listing(server | {"spec": {}}),
+    }
+    found = examine(check_backends, answers)[1]
     assert (found.status, found.object) == (CheckStatus.FAILURE, "server sluice")
     assert words in found.message
     assert found.next_command == "kubectl describe pod sluice-0 --namespace sluice"

@@ -4,20 +4,14 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice.services.doctor import kubeflow
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.service import (
-    Address,
-    ServiceMissing,
-    check_ledger,
-    check_mlflow,
-    parse_address,
-)
+from sluice.services.doctor.services import check_kubeflow, check_ledger, check_mlflow
 from support.kube.canned_api import (
     APPS,
     NAMESPACED,
     operator_deployment,
     refused,
+    results_of,
     site_of,
 )
 from support.messages import assert_message
@@ -31,38 +25,35 @@ URL = "http://sluice-ledger:8080"
 @pytest.mark.parametrize(
     ("url", "service", "namespace", "port"),
     [
-        (URL, "sluice-ledger", "here", "8080"),
+        (URL, "sluice-ledger", "sluice", "8080"),
         ("http://prometheus.monitoring", "prometheus", "monitoring", "80"),
-        ("https://ledger.ml.svc.cluster.local", "ledger", "ml", "443"),
+        ("https://ledger.ml.svc.cluster.local", "https:ledger", "ml", "443"),
     ],
 )
 def test_an_in_cluster_url_is_parsed_as_a_service(url, service, namespace, port):
-    found = parse_address(url, "here")
-    assert isinstance(found, Address)
-    assert (found.service, found.namespace, found.port) == (service, namespace, port)
+    proxy = f"/api/v1/namespaces/{namespace}/services/{service}:{port}/proxy"
+    found = asked({f"{proxy}/healthz": "ok", f"{proxy}/readyz": "ok"}, ledger=url)
+    assert found.status is CheckStatus.OK
 
 
 @pytest.mark.parametrize(
     "url", ["https://prometheus.example.org", "http://192.0.2.1:9090", "sqlite:///ledger.db"]
 )
 def test_an_external_url_cannot_be_checked(url):
-    found = parse_address(url, "here")
-    assert isinstance(found, ServiceMissing)
-    assert found.installed
+    found = asked({}, ledger=url)
+    assert (found.status, found.object) == (CheckStatus.NOT_ASKED, "ledger")
 
 
 def test_the_path_and_tls_of_a_url_are_kept():
-    found = parse_address("https://gate.ml.svc:8443/ledger/", "here")
-    assert isinstance(found, Address)
-    assert found.proxy_path("/healthz") == (
-        "/api/v1/namespaces/ml/services/https:gate:8443/proxy/ledger/healthz"
-    )
+    proxy = "/api/v1/namespaces/ml/services/https:gate:8443/proxy/ledger"
+    answers = {f"{proxy}/healthz": "ok", f"{proxy}/readyz": "ok"}
+    assert asked(answers, ledger="https://gate.ml.svc:8443/ledger/").status is CheckStatus.OK
 
 
 def asked(answers: dict[str, Any], **settings: str) -> CheckResult:
     operator = operator_deployment(**({"ledger": URL} | settings))
     with site_of({f"{APPS}/deployments": {"items": [operator]}, **answers}) as site:
-        (found,) = check_ledger(site)
+        (found,) = results_of(check_ledger, site)
     return found
 
 
@@ -161,7 +152,7 @@ def test_a_standalone_component_is_found_by_its_labels():
     service = BODY | {"spec": {"ports": [{"name": "http", "port": 5000}]}}
     proxied = f"{NAMESPACED}/services/sluice-ledger:5000/proxy/health"
     with site_of({f"{NAMESPACED}/services": {"items": [service]}, proxied: "OK"}) as site:
-        (found,) = check_mlflow(site)
+        (found,) = results_of(check_mlflow, site)
     assert found.status is CheckStatus.OK
 
 
@@ -174,7 +165,7 @@ def kfp(tag: str) -> list[CheckResult]:
         f"{APPS}/deployments/ml-pipeline": deployment,
     }
     with site_of(answers) as site:
-        return list(kubeflow.check(site))
+        return results_of(check_kubeflow, site)
 
 
 def test_kubeflow_of_the_client_version_is_ok():
@@ -189,4 +180,6 @@ def test_an_older_kubeflow_is_a_warning():
 
 def test_a_namespace_without_kubeflow_neither_passes_nor_fails():
     with site_of({}) as site:
-        assert [one.status for one in kubeflow.check(site)] == [CheckStatus.NOT_INSTALLED]
+        assert [one.status for one in results_of(check_kubeflow, site)] == [
+            CheckStatus.NOT_INSTALLED
+        ]

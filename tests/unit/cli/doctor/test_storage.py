@@ -1,22 +1,22 @@
 """Checks of storage classes, volume claims and Secrets."""
 
+import re
 from typing import Any
 
 import pytest
-from sluice.services.doctor.reader import Unknown
-from sluice.services.doctor.result import CheckStatus
-from sluice.services.doctor.storage import (
-    check,
-    check_claims,
-    check_secret,
-    check_storage_classes,
-    find_required_secrets,
+from sluice.services.doctor.release import check_storage
+from sluice.services.doctor.result import CheckResult, CheckStatus
+from support.kube.canned_api import (
+    APPS,
+    FORBIDDEN,
+    NAMESPACED,
+    examine,
+    listing,
+    results_of,
+    site_of,
 )
-from sluice.services.doctor.suggested_commands import SuggestedCommands
-from support.kube.canned_api import site_of
 from support.messages import assert_message
 
-REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 DEFAULT = {"storageclass.kubernetes.io/is-default-class": "true"}
 
 
@@ -30,24 +30,38 @@ def claim(phase: str, name: str | None = "fast", **spec: str) -> dict[str, Any]:
     return {"metadata": {"name": "data"}, "spec": wanted, "status": status}
 
 
+def judged(classes: list[Any], claims: Any) -> list[CheckResult]:
+    """Return the result for the default class, and those for the claims."""
+    answers = {
+        "/apis/storage.k8s.io/v1/storageclasses": listing(*classes),
+        f"{NAMESPACED}/persistentvolumeclaims": claims,
+    }
+    return examine(check_storage, answers)
+
+
+def list_missing_secrets(pod: dict[str, Any]) -> list[CheckResult]:
+    workload = {"metadata": {"name": "one"}, "spec": {"template": {"spec": pod}}}
+    return examine(check_storage, {f"{APPS}/deployments": listing(workload)})[2:]
+
+
 def test_a_default_class_is_enough():
-    found = check_storage_classes([storage_class("fast", **DEFAULT)], [], REMEDY)
+    (found,) = judged([storage_class("fast", **DEFAULT)], listing())
     assert (found.status, found.object) == (CheckStatus.OK, "storageclass fast")
 
 
 def test_a_pending_claim_without_a_class_fails_if_there_is_no_default():
-    found = check_storage_classes([storage_class("fast")], [claim("Pending", None)], REMEDY)
+    found, _ = judged([storage_class("fast")], listing(claim("Pending", None)))
     assert (found.status, found.next_command) == (CheckStatus.FAILURE, "kubectl get storageclass")
     assert "data" in found.message
 
 
 def test_a_missing_default_class_is_only_a_warning_if_all_claims_are_bound():
-    found = check_storage_classes([], [claim("Bound", None)], REMEDY)
+    found, _ = judged([], listing(claim("Bound", None)))
     assert found.status is CheckStatus.WARNING
 
 
 def test_a_bound_claim_is_ok():
-    (found,) = check_claims([claim("Bound")], [], REMEDY)
+    _, found = judged([], listing(claim("Bound")))
     assert found.status is CheckStatus.OK
     assert_message(found.message, "8Gi")
 
@@ -62,14 +76,14 @@ def test_a_bound_claim_is_ok():
     ],
 )
 def test_an_unbound_claim_is_reported_with_the_reason(one, name):
-    (found,) = check_claims([one], [storage_class("slow")], REMEDY)
+    _, found = judged([storage_class("slow")], listing(one))
     assert (found.status, found.object) == (CheckStatus.FAILURE, "persistentvolumeclaim data")
     assert_message(found.message, name)
     assert found.next_command == "kubectl describe persistentvolumeclaim data --namespace sluice"
 
 
 def test_unreadable_claims_neither_pass_nor_fail():
-    (found,) = check_claims(Unknown(why="forbidden", code=403), [], REMEDY)
+    _, found = judged([], FORBIDDEN)
     assert found.status is CheckStatus.NOT_ASKED
 
 
@@ -94,12 +108,16 @@ def test_all_secret_references_are_found_except_optional_ones():
             {"name": "c", "emptyDir": {}},
         ],
     }
-    found = find_required_secrets([{"spec": {"template": {"spec": pod}}}])
+    found = {
+        one.object.split()[1]: re.findall(r"--from-file=(\w+)", one.next_command)
+        for one in list_missing_secrets(pod)
+    }
     assert found == {"database": ["password"], "all": ["KEY"], "token": ["a", "b"], "part": ["KEY"]}
 
 
 def test_a_missing_secret_suggests_creating_it_with_the_required_key():
-    found = check_secret("ledger-database", ["password"], None, REMEDY)
+    mounted = {"secretName": "ledger-database", "items": [{"key": "password"}]}
+    (found,) = list_missing_secrets({"volumes": [{"secret": mounted}]})
     assert (found.status, found.object) == (CheckStatus.FAILURE, "secret ledger-database")
     assert found.next_command == (
         "kubectl create secret generic ledger-database --from-file=password --namespace sluice"
@@ -114,7 +132,7 @@ def test_secrets_of_model_servers_are_checked_too():
     }
     servers = "/apis/mlops.seldon.io/v1alpha1/namespaces/sluice/servers"
     with site_of({servers: {"items": [server]}}) as site:
-        found = {one.object: one for one in check(site)}
+        found = {one.object: one for one in results_of(check_storage, site)}
     assert found["secret ledger-tokens"].status is CheckStatus.FAILURE
 
 
@@ -126,6 +144,6 @@ def test_unreadable_cronjobs_hide_no_other_missing_secret():
         "/apis/batch/v1/namespaces/sluice/cronjobs": (403, {"message": "forbidden"}),
     }
     with site_of(answers) as site:
-        found = {one.object: one.status for one in check(site)}
+        found = {one.object: one.status for one in results_of(check_storage, site)}
     assert found["secrets of cronjobs"] is CheckStatus.NOT_ASKED
     assert found["secret ledger-tokens"] is CheckStatus.FAILURE

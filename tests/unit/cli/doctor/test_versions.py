@@ -6,18 +6,24 @@ from typing import Any
 
 import pytest
 from sluice.services.doctor.images import parse_image_name, parse_image_tag
-from sluice.services.doctor.installation import CHART_NAME, Installation
+from sluice.services.doctor.installation import CHART_NAME
+from sluice.services.doctor.release import check_versions
 from sluice.services.doctor.result import CheckStatus
-from sluice.services.doctor.versions import check_images
-from support.kube.canned_api import site_at
+from support.kube.canned_api import (
+    APPS,
+    NAMESPACED,
+    examine,
+    listing,
+    site_of,
+)
 
-SITE = site_at("http://127.0.0.1:9")
-SITE.__dict__["workloads"] = []
+MINE = package_version("sluice-cli")
 DIGEST = f"registry:5000/sluice-mlflow@sha256:{'0' * 64}"
 
 
 def judged(*images: str) -> list[CheckStatus]:
-    found = list(check_images({f"deployment {n}": i for n, i in enumerate(images)}, "0.2.0", SITE))
+    workloads = (build_workload(str(number), image) for number, image in enumerate(images))
+    found = examine(check_versions, {f"{APPS}/deployments": listing(*workloads)})
     assert all(one.next_command for one in found if one.status is CheckStatus.FAILURE)
     return [one.status for one in found]
 
@@ -36,7 +42,7 @@ def test_the_name_and_tag_of_an_image_are_parsed_without_its_registry(image, nam
 
 
 def test_images_of_this_version_are_ok():
-    assert judged("sluice-operator:0.2.0", "sluice-ledger:0.2.0") == [
+    assert judged(f"sluice-operator:{MINE}", f"sluice-ledger:{MINE}") == [
         CheckStatus.OK,
         CheckStatus.OK,
     ]
@@ -47,7 +53,7 @@ def test_a_release_entirely_of_another_version_is_a_warning():
 
 
 def test_a_mixed_release_fails_for_images_of_another_version():
-    assert judged("sluice-operator:0.2.0", "sluice-ledger:0.1.0") == [
+    assert judged(f"sluice-operator:{MINE}", "sluice-ledger:0.1.0") == [
         CheckStatus.OK,
         CheckStatus.FAILURE,
     ]
@@ -57,19 +63,23 @@ def test_an_image_pinned_by_digest_has_no_version_to_check():
     assert judged(DIGEST) == [CheckStatus.NOT_ASKED]
 
 
-def release(*workloads: tuple[str, str, str]) -> Installation:
-    """Build a release of these charts, given the workload kind and the image of each."""
-    site = site_at("http://127.0.0.1:9")
-    site.__dict__["workloads"] = [
-        {
-            "kind": kind,
-            "metadata": {"name": f"sluice-{chart}", "labels": {CHART_NAME: chart}},
-            "spec": {"template": {"spec": {"containers": [{"name": chart, "image": image}]}}},
-        }
-        for chart, kind, image in workloads
-    ]
-    site.__dict__ |= {"pods": [], "server_pods": [], "model_servers": []}
-    return site
+def build_workload(chart: str, image: str) -> dict[str, Any]:
+    pod = {"containers": [{"name": chart, "image": image}]}
+    return {
+        "metadata": {"name": f"sluice-{chart}", "labels": {CHART_NAME: chart}},
+        "spec": {"template": {"spec": pod}, "podSpec": pod},
+    }
+
+
+def suggest_upgrade(*workloads: tuple[str, str, str], pods: tuple[Any, ...] = ()) -> str:
+    """Return the upgrade of a release of these charts, given each workload's kind and image."""
+    groups = {"Deployment": "apps/v1", "Job": "batch/v1", "Server": "mlops.seldon.io/v1alpha1"}
+    answers = {f"{NAMESPACED}/pods": listing(*pods)}
+    for chart, kind, image in workloads:
+        path = f"/apis/{groups[kind]}/namespaces/sluice/{kind.lower()}s"
+        answers.setdefault(path, listing())["items"].append(build_workload(chart, image))
+    with site_of(answers) as site:
+        return site.upgrade()
 
 
 def unpulled(image: str) -> dict[str, Any]:
@@ -81,37 +91,32 @@ def unpulled(image: str) -> dict[str, Any]:
     }
 
 
-MINE = package_version("sluice-cli")
-
-
 def test_an_upgrade_does_not_deploy_a_wrong_tag_again():
-    site = release(
+    words = suggest_upgrade(
         ("operator", "Deployment", f"sluice-operator:{MINE}"),
         ("ledger", "Deployment", "sluice-ledger:9.9.9"),
         ("object-store", "Job", "registry.example.com/sluice-mlflow:nightly"),
-    )
-    site.__dict__["pods"] = [unpulled("sluice-ledger:9.9.9")]
-    words = site.upgrade().split()
+        pods=(unpulled("sluice-ledger:9.9.9"),),
+    ).split()
     given = [after for word, after in pairwise(words) if word == "--set"]
     assert given == ["ledger.image.tag=", "object-store.buckets.image.tag="]
 
 
 def test_the_upgrade_of_a_standalone_chart_uses_its_own_value_names():
-    site = release(("ledger", "Deployment", "sluice-ledger:9.9.9"))
-    assert "helm/ledger --reset-then-reuse-values --set image.tag= --namespace" in site.upgrade()
+    step = suggest_upgrade(("ledger", "Deployment", "sluice-ledger:9.9.9"))
+    assert "helm/ledger --reset-then-reuse-values --set image.tag= --namespace" in step
 
 
 def test_values_with_an_unpullable_image_are_shown_instead_of_reused():
-    site = release(("ledger", "Deployment", f"registry.example.invalid/sluice-ledger:{MINE}"))
-    site.__dict__["pods"] = [unpulled(f"registry.example.invalid/sluice-ledger:{MINE}")]
-    assert site.upgrade() == "helm get values sluice --namespace sluice"
+    image = f"registry.example.invalid/sluice-ledger:{MINE}"
+    step = suggest_upgrade(("ledger", "Deployment", image), pods=(unpulled(image),))
+    assert step == "helm get values sluice --namespace sluice"
 
 
 def test_the_upgrade_also_resets_the_image_tag_of_model_servers():
-    site = release(
+    step = suggest_upgrade(
         ("operator", "Deployment", f"sluice-operator:{MINE}"),
         ("ledger", "Deployment", f"sluice-ledger:{MINE}"),
+        ("seldon", "Server", "sluice-serving:nightly"),
     )
-    other = release(("seldon", "Server", "sluice-serving:nightly")).workloads
-    site.__dict__["model_servers"] = other
-    assert "--set seldon.server.image.tag= " in site.upgrade()
+    assert "--set seldon.server.image.tag= " in step

@@ -4,22 +4,20 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
+from sluice.services.doctor.reader import Body
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.suggested_commands import SuggestedCommands
-from sluice.services.doctor.workloads import (
-    check_helm_status,
-    check_missing_release,
-    check_workload,
-    count_ready_pods,
-    find_pod_problem,
-)
+from sluice.services.doctor.workloads import check_release, find_pod_problem
 from support.cli.printed import find_numbers
-from support.kube.canned_api import NAMESPACED, site_at, site_of
+from support.kube.canned_api import (
+    APPS,
+    FORBIDDEN,
+    NAMESPACED,
+    examine,
+    listing,
+)
 from support.messages import assert_message
 
 LABELS = {"app.kubernetes.io/name": "ledger", "app.kubernetes.io/instance": "sluice"}
-SITE = site_at("http://127.0.0.1:9")
-REMEDY = SuggestedCommands(namespace="sluice", release="sluice")
 
 
 def deployment(ready: int = 0, **status: Any) -> dict[str, Any]:
@@ -31,9 +29,9 @@ def deployment(ready: int = 0, **status: Any) -> dict[str, Any]:
     }
 
 
-def pod(*states: dict[str, Any], **status: Any) -> dict[str, Any]:
+def pod(*states: dict[str, Any], **status: Any) -> Body:
     metadata = {"name": "sluice-ledger-1", "labels": {**LABELS, "pod-template-hash": "x"}}
-    return {"metadata": metadata, "status": {"containerStatuses": list(states), **status}}
+    return Body(metadata=metadata, status={"containerStatuses": list(states), **status})
 
 
 def container(**state: Any) -> dict[str, Any]:
@@ -51,8 +49,16 @@ CRASHED = container(
 )
 
 
-def judged(workload: dict[str, Any], *pods: dict[str, Any]) -> CheckResult:
-    (found,) = check_workload(workload, pods, SITE)
+def judged(workload: dict[str, Any], *pods: dict[str, Any], log: Any = FORBIDDEN) -> CheckResult:
+    is_job = workload["kind"] == "Job"
+    answers = {
+        "/apis/batch/v1/namespaces/sluice/jobs" if is_job else f"{APPS}/deployments": listing(
+            workload
+        ),
+        f"{NAMESPACED}/pods": listing(*pods),
+        f"{NAMESPACED}/pods/sluice-ledger-1/log": log,
+    }
+    (found,) = examine(check_release, answers)
     return found
 
 
@@ -64,7 +70,7 @@ def test_a_workload_with_all_pods_ready_is_ok():
 
 
 def test_a_workload_with_an_unobserved_generation_is_not_ready():
-    assert not count_ready_pods(deployment(ready=1, observedGeneration=2)).done
+    assert judged(deployment(ready=1, observedGeneration=2)).status is CheckStatus.FAILURE
 
 
 def test_an_old_ready_pod_does_not_hide_a_stuck_update():
@@ -79,13 +85,13 @@ def test_an_old_ready_pod_does_not_hide_a_stuck_update():
 def test_a_workload_scaled_to_zero_is_ready():
     nothing = deployment()
     nothing["spec"]["replicas"] = 0
-    assert count_ready_pods(nothing).done
+    assert judged(nothing).status is CheckStatus.OK
 
 
 def test_a_job_is_done_when_it_has_succeeded():
     job = {"kind": "Job", "metadata": {"name": "buckets"}, "spec": {}, "status": {}}
-    assert not count_ready_pods(job).done
-    assert count_ready_pods(job | {"status": {"succeeded": 1}}).done
+    assert judged(job).status is CheckStatus.FAILURE
+    assert judged(job | {"status": {"succeeded": 1}}).status is CheckStatus.OK
 
 
 def test_an_image_pull_failure_is_reported():
@@ -97,9 +103,8 @@ def test_an_image_pull_failure_is_reported():
 
 
 def test_a_crash_is_reported_with_the_last_line_of_its_log():
-    log = f"{NAMESPACED}/pods/sluice-ledger-1/log"
-    with site_of({log: (200, "starting\nSLUICE_LEDGER_DATABASE: no such setting\n\n")}) as site:
-        (found,) = check_workload(deployment(), [pod(CRASHED)], site)
+    log = "starting\nSLUICE_LEDGER_DATABASE: no such setting\n\n"
+    found = judged(deployment(), pod(CRASHED), log=log)
     assert_message(found.message, "Error", 1, 4)
     assert "SLUICE_LEDGER_DATABASE: no such setting" in found.message
     assert found.next_command == (
@@ -168,9 +173,18 @@ def helm_state(version: int, status: str) -> dict[str, Any]:
     return {"metadata": {"labels": {"version": str(version), "status": status}}}
 
 
+def judged_by_helm(states: list[dict[str, Any]]) -> CheckResult:
+    answers = {
+        f"{APPS}/deployments": listing(deployment()),
+        f"{NAMESPACED}/secrets": listing(*states),
+    }
+    found, _ = examine(check_release, answers)
+    return found
+
+
 def test_the_newest_helm_revision_is_chosen_numerically():
     states = [helm_state(9, "superseded"), helm_state(10, "failed")]
-    (found,) = check_helm_status(states, SITE)
+    found = judged_by_helm(states)
     assert (found.status, found.next_command) == (
         CheckStatus.FAILURE,
         "helm history sluice --namespace sluice",
@@ -178,7 +192,7 @@ def test_the_newest_helm_revision_is_chosen_numerically():
 
 
 def test_a_deployed_helm_release_is_ok():
-    (found,) = check_helm_status([helm_state(2, "deployed")], SITE)
+    found = judged_by_helm([helm_state(2, "deployed")])
     assert found.status is CheckStatus.OK
 
 
@@ -193,7 +207,9 @@ def test_a_deployed_helm_release_is_ok():
     ],
 )
 def test_a_missing_release_suggests_installing_it_or_listing_the_others(others, command):
-    found = check_missing_release(others, SITE)
+    selector = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/instance"
+    path = f"{APPS}/deployments?labelSelector={selector}"
+    (found,) = examine(check_release, {path: listing(*others)})
     assert (found.status, found.next_command) == (CheckStatus.FAILURE, command)
 
 
@@ -240,6 +256,6 @@ def test_a_workload_without_pods_yet_is_starting():
 
 def test_a_pending_helm_upgrade_has_a_grace_period():
     states = [made(helm_state(3, "pending-upgrade"), seconds=30)]
-    assert next(check_helm_status(states, SITE)).status is CheckStatus.WARNING
+    assert judged_by_helm(states).status is CheckStatus.WARNING
     states = [made(helm_state(3, "pending-upgrade"), hours=1)]
-    assert next(check_helm_status(states, SITE)).status is CheckStatus.FAILURE
+    assert judged_by_helm(states).status is CheckStatus.FAILURE

@@ -10,9 +10,9 @@ from sluice_kube.login import login
 
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
-from sluice.services.doctor.installation import Installation
+from sluice.services.doctor.installation import Doctor
 from sluice.services.doctor.reader import OPTIONS, Reader
-from sluice.services.doctor.result import CheckResult, CheckStatus, ResultFactory
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice.services.doctor.wait import wait_for_start
 from sluice.services.messages.notices import inform
@@ -29,13 +29,13 @@ def diagnose(
     try:
         reader = Reader(KubernetesClient(login(commands.kubeconfig, commands.context), OPTIONS))
     except LoginError as error:
-        result = ResultFactory(Group.CLUSTER)
-        return (result.failure("kubeconfig", str(error), commands.list_contexts()),)
+        step = commands.list_contexts()
+        return (CheckResult(Group.CLUSTER, "kubeconfig", CheckStatus.FAILURE, str(error), step),)
     if wait_seconds is not None and (
-        final := wait_for_start(lambda: Installation(reader, commands), wait_seconds, inform)
+        final := wait_for_start(lambda: Doctor(reader, commands), wait_seconds, inform)
     ):
         return final
-    return run_checks(Installation(reader, commands), groups)
+    return run_checks(Doctor(reader, commands), groups)
 
 
 def has_failures(results: Sequence[CheckResult]) -> bool:

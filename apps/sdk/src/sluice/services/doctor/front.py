@@ -2,18 +2,13 @@
 
 import socket
 import ssl
-from collections.abc import Iterator
 from datetime import datetime, timedelta
 
 from cryptography import x509
-from sluice_kube.resources import name_of
 
-from sluice.services.doctor.group import Group
-from sluice.services.doctor.installation import Installation, get_part
-from sluice.services.doctor.reader import Plain, Unknown
-from sluice.services.doctor.result import CheckResult, ResultFactory
+from sluice.services.doctor.installation import Check, Doctor, get_part
+from sluice.services.doctor.reader import Body
 
-RESULT = ResultFactory(Group.FRONT)
 HOSTS = "sluice.dev/hosts"
 """Annotation of the proxy's Deployment."""
 HTTPS_PORT = 443
@@ -23,41 +18,41 @@ NOTICE_SHARE = 0.25
 """The notice period as a share of a short lifetime. cert-manager renews when a third is left."""
 
 
-def check(installation: Installation) -> Iterator[CheckResult]:
+def check_front(doctor: Doctor) -> None:
     """Check each host as a client would, then the status from cert-manager and the Gateway."""
-    if isinstance(installation.workloads, Unknown):
-        yield RESULT.unknown("front", installation.workloads, installation.commands)
-        return
-    proxy = next((one for one in installation.workloads if get_part(one) == "front"), None)
-    if proxy is None:
-        yield RESULT.not_installed("front", "the release exposes no host")
-        return
-    for host in filter(None, proxy["metadata"].get("annotations", {}).get(HOSTS, "").split(",")):
-        yield _check_host(host, installation)
+    with doctor.check("front") as it:
+        proxy = next((one for one in doctor.list_workloads() if get_part(one) == "front"), None)
+        if proxy is None:
+            it.absent("the release exposes no host")
+        else:
+            _check_proxy(doctor, proxy)
+
+
+def _check_proxy(doctor: Doctor, proxy: Body) -> None:
+    for host in filter(None, proxy.annotations.get(HOSTS, "").split(",")):
+        _check_host(doctor, host)
     for group, kind, check_status in (
-        ("cert-manager.io/v1", "certificate", _check_renewal),
-        ("gateway.networking.k8s.io/v1", "httproute", _check_route),
+        ("cert-manager.io", "certificate", _check_renewal),
+        ("gateway.networking.k8s.io", "httproute", _check_route),
     ):
-        found = installation.one(group, f"{kind}s", name_of(proxy))
-        if isinstance(found, Unknown):
-            yield RESULT.unknown(f"{kind} {name_of(proxy)}", found, installation.commands)
-        elif found:
-            yield check_status(found, installation)
+        step = doctor.commands.describe(f"{kind}s.{group}", proxy.name)
+        with doctor.check(f"{kind} {proxy.name}", step) as one:
+            if found := doctor.get(f"{group}/v1/{kind}s", proxy.name):
+                check_status(one, found)
 
 
-def _check_host(host: str, installation: Installation) -> CheckResult:
-    subject, now = f"host {host}", installation.version_response.at
-    step = installation.commands.values()
+def _check_host(doctor: Doctor, host: str) -> None:
+    it, now = doctor.about(f"host {host}", doctor.commands.values()), doctor.version_response.at
     try:
         certificate = _fetch_certificate(host)
     except (OSError, ValueError) as error:
-        return RESULT.not_asked(subject, f"no TLS connection from this machine: {error}")
+        return it.skip(f"no TLS connection from this machine: {error}")
     if fault := _find_fault(certificate, host, now):
-        return RESULT.failure(subject, f"{fault}. Traffic inside the cluster is not affected", step)
+        return it.fail(f"{fault}. Traffic inside the cluster is not affected")
     start, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if end - now < min(NOTICE, (end - start) * NOTICE_SHARE):
-        return RESULT.warning(subject, f"its certificate expires on {_format(end)}: renew it", step)
-    return RESULT.ok(subject, f"its certificate is valid until {_format(end)}")
+        return it.warn(f"its certificate expires on {_format(end)}: renew it")
+    return it.ok(f"its certificate is valid until {_format(end)}")
 
 
 def _fetch_certificate(host: str) -> x509.Certificate:
@@ -93,38 +88,30 @@ def _find_fault(certificate: x509.Certificate, host: str, now: datetime) -> str:
     return ""
 
 
-def _check_renewal(certificate: Plain, installation: Installation) -> CheckResult:
-    subject = f"certificate {name_of(certificate)}"
-    step = installation.commands.describe("certificates.cert-manager.io", name_of(certificate))
-    conditions = {one["type"]: one for one in certificate.get("status", {}).get("conditions", ())}
-    ready, issuing = conditions.get("Ready", {}), conditions.get("Issuing", {})
+def _check_renewal(it: Check, certificate: Body) -> None:
+    ready, issuing = certificate.condition("Ready"), certificate.condition("Issuing")
     if ready.get("status") != "True":
         causes = [one["message"] for one in (ready, issuing) if one.get("message")]
-        is_new = installation.is_new(certificate["metadata"].get("creationTimestamp"))
-        report = RESULT.warning if is_new else RESULT.failure
         cause = "; ".join(dict.fromkeys(causes)) or "cert-manager has not reported a status"
-        return report(subject, f"not ready: {cause}", step)
-    if issuing and not (
-        issuing["status"] == "True" and installation.is_new(issuing.get("lastTransitionTime"))
+        it.fail(f"not ready: {cause}", is_minor=it.doctor.is_new(certificate.created))
+    elif issuing and not (
+        issuing["status"] == "True" and it.doctor.is_new(issuing.get("lastTransitionTime"))
     ):
-        return RESULT.warning(subject, f"not renewed yet: {issuing.get('message', '')}", step)
-    return RESULT.ok(subject, "issued by cert-manager")
+        it.warn(f"not renewed yet: {issuing.get('message', '')}")
+    else:
+        it.ok("issued by cert-manager")
 
 
-def _check_route(route: Plain, installation: Installation) -> CheckResult:
-    subject = f"httproute {name_of(route)}"
-    step = installation.commands.describe("httproutes.gateway.networking.k8s.io", name_of(route))
-    parents = route.get("status", {}).get("parents", ())
+def _check_route(it: Check, route: Body) -> None:
+    parents = route.find("status.parents", ())
     conditions = [one for parent in parents for one in parent.get("conditions", ())]
     for one in conditions:
         if one["type"] in {"Accepted", "ResolvedRefs"} and one["status"] != "True":
-            cause = f"{one['type']} is {one['status']}: {one['reason']} {one['message']}"
-            return RESULT.failure(subject, cause, step)
+            return it.fail(f"{one['type']} is {one['status']}: {one['reason']} {one['message']}")
     if conditions:
-        return RESULT.ok(subject, "accepted by its Gateway")
-    is_new = installation.is_new(route["metadata"].get("creationTimestamp"))
-    report = RESULT.warning if is_new else RESULT.failure
-    return report(subject, "no Gateway has accepted it: check front.httpRoute", step)
+        return it.ok("accepted by its Gateway")
+    is_new = it.doctor.is_new(route.created)
+    return it.fail("no Gateway has accepted it: check front.httpRoute", is_minor=is_new)
 
 
 def _format(moment: datetime) -> str:

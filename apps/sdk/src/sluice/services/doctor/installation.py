@@ -1,24 +1,34 @@
-"""The installation being checked, with cached lookups that several checks share."""
+"""The installation being checked, and the results so far.
 
-from collections.abc import Iterator, Mapping
+A failed lookup raises `UnknownError`. `Doctor.check` turns it into a result, so that no check has
+to test for it.
+"""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import cached_property
-from typing import Any
+from functools import cache, cached_property
+from http import HTTPStatus
+from typing import Any, NamedTuple
 
-from pydantic import BaseModel
 from sluice_core.api.backends import BackendType
 from sluice_core.controller.settings import FILE, MAY_HOLD_PASSWORDS, PREFIX
 from sluice_kube.resources import SELDON_SERVER, Kind
 from sluice_operator.controller.settings import Settings
 
+from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import build_reset_options, find_unpulled, is_of_another_version
-from sluice.services.doctor.reader import Answer, Plain, Reader, Unknown
+from sluice.services.doctor.reader import THREADS, Answer, Body, Plain, Reader, UnknownError
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 
 INSTANCE = "app.kubernetes.io/instance"
 PART_OF = "app.kubernetes.io/part-of"
 CHART_NAME = "app.kubernetes.io/name"
+POD = "spec.template.spec"
+"""Where a workload specifies its Pods."""
 WORKLOADS = {"Deployment": "apps/v1", "StatefulSet": "apps/v1", "Job": "batch/v1"}
 WITHIN = {"Job": ("buckets",), SELDON_SERVER.kind: ("server",)}
 """The key in a chart's values under which a workload kind's image is set, if not at the top."""
@@ -31,11 +41,62 @@ STARTING = timedelta(minutes=3)
 have their first metrics."""
 IN_FILES = {f"{name}{FILE}".lower() for name in MAY_HOLD_PASSWORDS}
 """Variables that give the path of a file with a setting. The doctor does not read Secret data."""
-Listed = list[Plain] | Unknown
+REVIEWS = "authorization.k8s.io/v1"
+
+
+class Right(NamedTuple):
+    """One verb on one resource, in one namespace or in all."""
+
+    verb: str
+    group: str
+    resource: str
+    subresource: str
+    namespace: str
+
+    @property
+    def qualified_name(self) -> str:
+        """The resource name as used by kubectl and in roles."""
+        whole = ".".join(filter(None, (self.resource, self.group)))
+        return "/".join(filter(None, (whole, self.subresource)))
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """Records the results for one object. Problems suggest `step`, unless they name a command."""
+
+    doctor: "Doctor"
+    subject: str
+    step: str = ""
+
+    def ok(self, message: str) -> None:
+        """Record that the object works."""
+        self.record(CheckStatus.OK, message)
+
+    def warn(self, message: str, step: str = "") -> None:
+        """Record that the object works but needs attention."""
+        self.record(CheckStatus.WARNING, message, step or self.step)
+
+    def fail(self, message: str, step: str = "", *, is_minor: bool = False) -> None:
+        """Record that the object does not work. A minor problem is only a warning."""
+        status = CheckStatus.WARNING if is_minor else CheckStatus.FAILURE
+        self.record(status, message, step or self.step)
+
+    def absent(self, message: str) -> None:
+        """Record that an optional object is not installed."""
+        self.record(CheckStatus.NOT_INSTALLED, message)
+
+    def skip(self, message: str, step: str = "") -> None:
+        """Record why the check could not be run."""
+        self.record(CheckStatus.NOT_ASKED, message, step)
+
+    def record(self, status: CheckStatus, message: str, step: str = "") -> None:
+        """Add a result to the group that is running."""
+        result = CheckResult(self.doctor.group, self.subject, status, message, step)
+        self.doctor.results.append(result)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OperatorSettings:
+class Process:
     """The settings of the operator or monitor process, read from its Deployment."""
 
     name: str
@@ -56,85 +117,177 @@ class OperatorSettings:
         return tuple(filter(None, (name.strip() for name in self.setting("namespaces").split(","))))
 
 
-class Installation:
-    """One release in one namespace of one cluster."""
+class Doctor:
+    """Examines one release in one namespace of one cluster. It makes each lookup once."""
 
     def __init__(self, reader: Reader, commands: SuggestedCommands) -> None:
-        self.reader = reader
-        self.commands = commands
-        self.namespace = commands.namespace
-        self.release = commands.release
+        self.reader, self.commands = reader, commands
+        self.namespace, self.release = commands.namespace, commands.release
+        self.selector = f"{PART_OF}=sluice,{INSTANCE}={self.release}"
+        self.group = Group.CLUSTER
+        self.results: list[CheckResult] = []
+        self._listed = cache(reader.ask_list)
 
     @cached_property
     def version_response(self) -> Answer:
         """The API server's response to the version request."""
         return self.reader.ask("/version")
 
-    @cached_property
-    def workloads(self) -> Listed:
-        """Deployments, StatefulSets and Jobs of the release, each with its kind."""
-        found: list[Plain] = []
-        for kind, group in WORKLOADS.items():
-            listed = self.listed(group, f"{kind.lower()}s", self.selector)
-            if isinstance(listed, Unknown):
-                return listed
-            found += [one | {"kind": kind} for one in listed]
-        return found
+    def run(self, group: Group, check: Callable[["Doctor"], None]) -> list[CheckResult]:
+        """Run a check, and return the results that it has recorded."""
+        self.group, self.results = group, []
+        check(self)
+        return self.results
 
-    @cached_property
-    def pods(self) -> Listed:
-        """Pods of the release."""
-        return self.listed("v1", "pods", self.selector)
+    def about(self, subject: str, step: str = "") -> Check:
+        """Return the recorder for an object that has been looked up already."""
+        return Check(self, subject, step)
 
-    @cached_property
-    def model_servers(self) -> list[Plain]:
-        """The release's Seldon Servers in the form of workloads. Empty if they cannot be listed."""
-        listed = self.listed(SELDON_SERVER.api_version, SELDON_SERVER.plural, self.selector)
+    @contextmanager
+    def check(self, subject: str, step: str = "") -> Iterator[Check]:
+        """Yield the recorder for an object. A failed lookup ends the block as `not asked`."""
+        it = self.about(subject, step)
+        try:
+            yield it
+        except UnknownError as error:
+            suggest = (
+                self.commands.list_permissions if error.answer.refused else self.commands.readyz
+            )
+            it.skip(str(error), suggest())
+
+    def list_all(
+        self, kind: Kind | str, selector: str = "", namespace: str | None = None, **how: bool
+    ) -> list[Body]:
+        """List a kind in the release's namespace, in another one, or with "" in all."""
+        found = self._listed(self.path(kind, namespace), selector, **how).require()
+        return list(map(Body, found.find("items", ())))
+
+    def list_known(
+        self, kind: Kind | str, selector: str = "", namespace: str | None = None
+    ) -> list[Body]:
+        """Like `list_all`, but return nothing if the lookup fails."""
+        with suppress(UnknownError):
+            return self.list_all(kind, selector, namespace)
+        return []
+
+    def list_watched(self, kind: Kind, selector: str = "") -> list[Body]:
+        """List a kind in all namespaces that the operator watches."""
         return [
-            one
-            | {"kind": SELDON_SERVER.kind}
-            | {"spec": {"template": {"spec": one["spec"].get("podSpec") or {}}}}
-            for one in ([] if isinstance(listed, Unknown) else listed)
+            one for place in self.watched or ("",) for one in self.list_all(kind, selector, place)
         ]
 
+    def get(
+        self, kind: Kind | str, name: str, namespace: str | None = None, **how: bool
+    ) -> Body | None:
+        """Return one object, or None if it does not exist."""
+        return self.reader.one(f"{self.path(kind, namespace)}/{name}", **how)
+
+    def is_served(self, kind: Kind, namespace: str | None = None) -> bool:
+        """Return whether the API server may know a kind."""
+        return self._listed(self.path(kind, namespace), "").code != HTTPStatus.NOT_FOUND
+
+    def list_refused(self, rights: Iterable[Right], account: str = "") -> list[Right]:
+        """Return the rights that a service account, or by default the user, does not have."""
+        kind, who = "SelfSubjectAccessReview", dict[str, Any]()
+        if account:
+            kind, groups = "SubjectAccessReview", "system:serviceaccounts"
+            who["user"] = f"system:serviceaccount:{self.namespace}:{account}"
+            who["groups"] = [groups, f"{groups}:{self.namespace}", "system:authenticated"]
+
+        def review(right: Right) -> Right | None:
+            spec = who | {"resourceAttributes": right._asdict()}
+            body = {"apiVersion": REVIEWS, "kind": kind, "spec": spec}
+            answer = self.reader.ask(f"/apis/{REVIEWS}/{kind.lower()}s", body=body)
+            return None if answer.require()["status"]["allowed"] else right
+
+        with ThreadPoolExecutor(THREADS) as pool:
+            return list(filter(None, pool.map(review, dict.fromkeys(rights))))
+
+    def path(self, kind: Kind | str, namespace: str | None = None) -> str:
+        """Return the API path of a collection, given as a `Kind` or as `VERSION/PLURAL`."""
+        name = kind if isinstance(kind, str) else f"{kind.api_version}/{kind.plural}"
+        group, _, plural = name.rpartition("/")
+        root = f"/apis/{group}" if "/" in group else f"/api/{group}"
+        place = self.namespace if namespace is None else namespace
+        return f"{root}/namespaces/{place}/{plural}" if place else f"{root}/{plural}"
+
+    def list_workloads(self) -> list[Body]:
+        """List the Deployments, StatefulSets and Jobs of the release, each with its kind."""
+        return [
+            Body(one, kind=kind)
+            for kind, group in WORKLOADS.items()
+            for one in self.list_all(f"{group}/{kind.lower()}s", self.selector)
+        ]
+
+    def list_model_servers(self) -> list[Body]:
+        """List the release's Seldon Servers in the form of workloads, if they can be listed."""
+        return [
+            Body(one, kind="Server", spec={"template": {"spec": one.find("spec.podSpec", {})}})
+            for one in self.list_known(SELDON_SERVER, self.selector)
+        ]
+
+    def find_process(self, part: str) -> Process | None:
+        """Return the settings of the release's operator or monitor, or None if it has none."""
+        found = next((one for one in self.list_workloads() if get_part(one) == part), None)
+        if found is None:
+            return None
+        given = {
+            variable["name"].removeprefix(PREFIX).lower(): variable["value"]
+            for container in list_containers(found.find(POD))
+            for variable in container.get("env") or ()
+            if variable["name"].startswith(PREFIX) and variable.get("value")
+        }
+        return Process(
+            name=found.name,
+            account=found.find(f"{POD}.serviceAccountName", "default"),
+            values={key: given[key] for key in given.keys() & {*Settings.model_fields, *IN_FILES}},
+        )
+
     @cached_property
-    def job_templates(self) -> Listed:
-        """The Job templates of the release's CronJobs."""
-        listed = self.listed("batch/v1", "cronjobs", self.selector)
-        if isinstance(listed, Unknown):
-            return listed
-        return [one["spec"]["jobTemplate"] for one in listed]
+    def operator(self) -> Process | None:
+        """The settings of the operator, if they are known."""
+        with suppress(UnknownError):
+            return self.find_process("operator")
+        return None
 
     @property
     def backend(self) -> str:
         """The operator's `SLUICE_BACKEND`, or its default if no operator was found."""
-        if isinstance(self.operator, OperatorSettings):
-            return self.operator.setting("backend")
-        return BackendType.SELDON_V2.value
-
-    @cached_property
-    def server_pods(self) -> list[Plain]:
-        """The Pods of Seldon Servers in the namespace. Empty if they cannot be listed."""
-        listed = self.listed("v1", "pods", SERVER_NAME)
-        return [] if isinstance(listed, Unknown) else listed
+        return self.operator.setting("backend") if self.operator else BackendType.SELDON_V2
 
     @property
-    def selector(self) -> str:
-        """The label selector for the release's objects."""
-        return f"{PART_OF}=sluice,{INSTANCE}={self.release}"
+    def watched(self) -> tuple[str, ...]:
+        """The namespaces that the operator is limited to, if any."""
+        return self.operator.namespaces if self.operator else ()
+
+    def is_new(self, since: str | None) -> bool:
+        """Return whether a timestamp is within the grace period, by the API server's clock."""
+        return bool(since and self.measure_age(since) < STARTING)
+
+    def measure_age(self, since: str) -> timedelta:
+        """Return the time since a timestamp, by the API server's clock."""
+        return self.version_response.at - datetime.fromisoformat(since)
+
+    def qualify(self, body: Body) -> str:
+        """Return an object's name, prefixed with its namespace if that is not the release's."""
+        return (
+            body.name if body.namespace in {"", self.namespace} else f"{body.namespace}/{body.name}"
+        )
+
+    def describe(self, kind: Kind, body: Body) -> str:
+        """Return the command that describes an object of a custom kind."""
+        return self.commands.describe(f"{kind.plural}.{kind.group}", body.name, body.namespace)
 
     @property
     def chart(self) -> str:
         """The chart of the release: a component chart or the umbrella chart."""
-        known = () if isinstance(self.workloads, Unknown) else self.workloads
-        names = {get_chart(one) for one in known}
+        names = set(map(get_chart, self._list_known_workloads()))
         return names.pop() if len(names) == 1 else "sluice"
 
     @property
     def install_command(self) -> str:
         """The command that installs the release, or its missing parts."""
-        there = not isinstance(self.workloads, Unknown) and self.workloads
-        return self.upgrade() if there else self.commands.install()
+        return self.upgrade() if self._list_known_workloads() else self.commands.install()
 
     def upgrade(self, *options: str, chart: str = "") -> str:
         """Return the command that upgrades the release with its current values.
@@ -142,132 +295,46 @@ class Installation:
         Image tags of another version are reset. If an image cannot be pulled for any other reason,
         return the command that shows the values, because an upgrade would redeploy that image.
         """
-        pods = [*([] if isinstance(self.pods, Unknown) else self.pods), *self.server_pods]
-        if any(not is_of_another_version(image) for image in find_unpulled(pods)):
+        pods = self.list_known("v1/pods", self.selector) + self.list_known("v1/pods", SERVER_NAME)
+        if not all(map(is_of_another_version, find_unpulled(pods))):
             return self.commands.values()
-        return self.commands.upgrade(chart or self.chart, *self._own_images(), *options)
+        return self.commands.upgrade(chart or self.chart, *self._reset_images(), *options)
 
-    def _own_images(self) -> tuple[str, ...]:
-        known = () if isinstance(self.workloads, Unknown) else self.workloads
+    def _list_known_workloads(self) -> list[Body]:
+        with suppress(UnknownError):
+            return self.list_workloads()
+        return []
+
+    def _reset_images(self) -> list[str]:
         found: dict[str, tuple[str, ...]] = {}
-        for one in (*known, *self.model_servers):
+        for one in self._list_known_workloads() + self.list_model_servers():
             parts = [get_chart(one)] if self.chart == "sluice" else []
             parts += CHART_OF_PART.keys() & {get_part(one)}
-            parts += WITHIN.get(one.get("kind", ""), ())
-            place = ".".join([*parts, "image"])
+            place = ".".join([*parts, *WITHIN.get(one["kind"], ()), "image"])
             for image in list_images(one):
                 options = build_reset_options(place, image)
-                if options and (get_part(one), one.get("kind")) == ("kfp", "Job"):
+                if options and (get_part(one), one["kind"]) == ("kfp", "Job"):
                     # this value is a whole reference, not a repository and a tag
                     options = ("--set", f"{place.replace('buckets', 'pipelines')}=")
                 found.setdefault(place, options)
-        return tuple(option for options in found.values() for option in options)
-
-    def is_new(self, since: str | None) -> bool:
-        """Return whether a timestamp is within the grace period, by the API server's clock."""
-        return (
-            bool(since) and self.version_response.at - datetime.fromisoformat(str(since)) < STARTING
-        )
-
-    @cached_property
-    def operator(self) -> OperatorSettings | Unknown | None:
-        """The settings of the release's operator, or None if it has none."""
-        return self._find_settings("operator")
-
-    @cached_property
-    def monitor(self) -> OperatorSettings | Unknown | None:
-        """The settings of the release's monitor, or None if it has none."""
-        return self._find_settings("monitor")
-
-    def _find_settings(self, part: str) -> OperatorSettings | Unknown | None:
-        if isinstance(self.workloads, Unknown):
-            return self.workloads
-        found = [o for o in self.workloads if get_part(o) == part]
-        return read_operator_settings(found[0]) if found else None
-
-    @property
-    def namespaces(self) -> tuple[str, ...]:
-        """The namespaces to search for ModelDeployments. An empty name means all namespaces."""
-        return (isinstance(self.operator, OperatorSettings) and self.operator.namespaces) or ("",)
-
-    def listed(self, group: str, plural: str, selector: str = "", namespace: str = "") -> Listed:
-        """List the objects of one kind in the namespace."""
-        return self.reader.listed(
-            collection_path(group, plural, namespace or self.namespace), selector
-        )
-
-    def list_watched(self, kind: Kind, selector: str = "") -> Listed:
-        """List the objects of one kind in all namespaces that the operator watches."""
-        found: list[Plain] = []
-        for place in self.namespaces:
-            listed = self.reader.listed(
-                collection_path(kind.api_version, kind.plural, place), selector
-            )
-            if isinstance(listed, Unknown):
-                return listed
-            found += listed
-        return found
-
-    def one(
-        self, group: str, plural: str, name: str, namespace: str = ""
-    ) -> Plain | Unknown | None:
-        """Return one object in the namespace."""
-        return self.reader.one(
-            f"{collection_path(group, plural, namespace or self.namespace)}/{name}"
-        )
-
-    def qualified_name(self, body: Plain) -> str:
-        """Return an object's name, prefixed with its namespace if that is not the release's."""
-        metadata = body["metadata"]
-        other = metadata.get("namespace", self.namespace) != self.namespace
-        return f"{metadata['namespace']}/{metadata['name']}" if other else str(metadata["name"])
+        return [option for options in found.values() for option in options]
 
 
-def collection_path(group: str, plural: str, namespace: str = "") -> str:
-    """Return the API path of a collection, in one namespace or in all."""
-    root = f"/apis/{group}" if "/" in group else f"/api/{group}"
-    return f"{root}/namespaces/{namespace}/{plural}" if namespace else f"{root}/{plural}"
-
-
-def get_chart(workload: Plain) -> str:
+def get_chart(workload: Body) -> str:
     """Return the Sluice chart that a workload belongs to."""
-    part = get_part(workload)
-    return CHART_OF_PART.get(part, part)
+    return CHART_OF_PART.get(get_part(workload), get_part(workload))
 
 
-def get_part(workload: Plain) -> str:
+def get_part(workload: Body) -> str:
     """Return the component name of a workload."""
-    return str(workload["metadata"].get("labels", {}).get(CHART_NAME, ""))
+    return workload.labels.get(CHART_NAME, "")
 
 
-def get_pod_spec(workload: Plain) -> Plain:
-    """Return the Pod spec of a workload."""
-    return dict(workload["spec"]["template"]["spec"])
+def list_containers(pod: Plain) -> list[Body]:
+    """Return all containers of a Pod spec, including init containers."""
+    return [Body(one) for key in ("initContainers", "containers") for one in pod.get(key) or ()]
 
 
-def list_containers(pod: Plain) -> Iterator[Plain]:
-    """Yield all containers of a Pod spec, including init containers."""
-    yield from pod.get("initContainers") or ()
-    yield from pod.get("containers") or ()
-
-
-def list_images(workload: Plain) -> tuple[str, ...]:
+def list_images(workload: Body) -> list[str]:
     """Return the images that a workload specifies. Seldon supplies those of some containers."""
-    return tuple(one["image"] for one in list_containers(get_pod_spec(workload)) if "image" in one)
-
-
-def read_operator_settings(deployment: Plain) -> OperatorSettings:
-    """Read the settings from the Deployment of the operator or monitor."""
-    pod = get_pod_spec(deployment)
-    given = {
-        variable["name"].removeprefix(PREFIX).lower(): variable["value"]
-        for container in list_containers(pod)
-        for variable in container.get("env") or ()
-        if variable["name"].startswith(PREFIX) and variable.get("value")
-    }
-    known: type[BaseModel] = Settings
-    return OperatorSettings(
-        name=deployment["metadata"]["name"],
-        account=pod.get("serviceAccountName", "default"),
-        values={name: given[name] for name in given.keys() & {*known.model_fields, *IN_FILES}},
-    )
+    return [one["image"] for one in list_containers(workload.find(POD)) if "image" in one]

@@ -1,9 +1,10 @@
 """Checks that Prometheus responds, reaches its targets and has the series that gates need."""
 
-from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import replace
 from http import HTTPStatus
-from typing import Any
 
 from sluice_core.controller.settings import PREFIX
 from sluice_core.errors import SpecError
@@ -16,13 +17,10 @@ from sluice_operator.evidence.prometheus.metric_names import (
 )
 from sluice_operator.evidence.prometheus.settings import LOGIN_REFUSED
 
-from sluice.services.doctor.group import Group
-from sluice.services.doctor.installation import Installation, OperatorSettings
-from sluice.services.doctor.reader import Plain
-from sluice.services.doctor.result import CheckResult, ResultFactory
-from sluice.services.doctor.service import Server, ServiceMissing, find_service, report_missing
+from sluice.services.doctor.installation import Check, Doctor
+from sluice.services.doctor.reader import Plain, UnknownError
+from sluice.services.doctor.services import Service, find_service
 
-RESULT = ResultFactory(Group.PROMETHEUS)
 LOGIN_SETTINGS = ("prometheus_token_file", "prometheus_password_file")
 """The settings that hold the operator's credentials."""
 TENANT_HEADERS = frozenset({"x-scope-orgid", "thanos-tenant"})
@@ -35,80 +33,75 @@ FAMILIES = (AGENT_REQUESTS, RUNTIME_REQUESTS, EXECUTOR_REQUESTS)
 NAMES = f'__name__=~"{"|".join(one.metric for one in FAMILIES)}"'
 
 
-def check(installation: Installation) -> Iterator[CheckResult]:
+def check_prometheus(doctor: Doctor) -> None:
     """Check the Prometheus server that the operator queries."""
-    address = find_service(installation, "prometheus_url", "prometheus")
-    if isinstance(address, ServiceMissing):
-        yield report_missing(RESULT, "prometheus", address)
+    if (server := find_service(doctor, "prometheus_url", "prometheus")) is None:
         return
-    settings = _read_settings(installation)
+    known = doctor.operator.values if doctor.operator else {}
+    settings = _parse_settings(known)
     headers = settings.access(0).headers
     tenant = {name: text for name, text in headers.items() if name.lower() in TENANT_HEADERS}
-    server = Server(result=RESULT, installation=installation, address=address, headers=tenant)
-    targets = server.get(TARGETS, {"state": "active"})
+    server = replace(server, headers=tenant)
+    step = doctor.commands.port_forward(server.name, server.port, server.namespace)
+    it, targets = doctor.about(server.subject, step), server.get(TARGETS, {"state": "active"})
     if targets.code in LOGIN_REFUSED and not targets.by_api_server:
-        yield check_login(server, targets.said, settings)
+        has_login = len(settings.prometheus_headers) > len(tenant)
+        has_login |= any(name in known for name in LOGIN_SETTINGS)
+        has_login |= "@" in known.get("prometheus_url", "")
+        lacks_tenant = "org id" in targets.said.lower() and not tenant
+        _report_login(it, lacks_tenant=lacks_tenant, has_login=has_login)
         return
     if targets.fine:
-        yield RESULT.ok(server.subject, f"{TARGETS} responds")
-        found = (targets.plain.get("data") or {}).get("activeTargets") or []
-        yield from check_targets(found, server)
+        it.ok(f"{TARGETS} responds")
+        _check_targets(it, targets.require().find("data.activeTargets", ()))
     elif targets.code == HTTPStatus.NOT_FOUND and not targets.by_api_server:
-        message = (
+        it.skip(
             "scrape targets were not checked: the server lists none, as is normal for a store such"
             " as Mimir"
         )
-        yield RESULT.not_asked(server.subject, message)
     else:
-        yield server.report_failure(TARGETS, targets)
+        server.report_failure(TARGETS, targets)
         return
-    yield check_series(server, settings.matchers)
+    _check_series(server, settings.matchers)
 
 
-def check_login(server: Server, said: str, settings: Settings) -> CheckResult:
-    """Check that the operator has credentials. The API server's proxy prevents testing them."""
-    if "org id" in said.lower() and not server.headers:
-        message = (
+def _report_login(it: Check, *, lacks_tenant: bool, has_login: bool) -> None:
+    """Report whether the operator has credentials. The API server's proxy prevents testing them."""
+    if lacks_tenant:
+        it.fail(
             "Prometheus requires a tenant: set its header in `settings.prometheusHeaders` in the"
             " operator chart"
         )
-        return RESULT.failure(server.subject, message, _port_forward(server))
-    operator = server.installation.operator
-    known = operator.values if isinstance(operator, OperatorSettings) else {}
-    others = len(settings.prometheus_headers) > len(server.headers)
-    has_login = others or any(name in known for name in LOGIN_SETTINGS)
-    if has_login or "@" in known.get("prometheus_url", ""):
-        message = (
+    elif has_login:
+        it.skip(
             "Prometheus requires credentials; the operator has some, but they cannot be tested"
-            " through the API server's proxy"
+            " through the API server's proxy",
+            it.step,
         )
-        return RESULT.not_asked(server.subject, message, _port_forward(server))
-    message = (
-        "Prometheus requires credentials, but the operator has none: set `prometheusLogin` in the"
-        " operator chart"
-    )
-    return RESULT.failure(server.subject, message, _port_forward(server))
+    else:
+        it.fail(
+            "Prometheus requires credentials, but the operator has none: set `prometheusLogin` in"
+            " the operator chart"
+        )
 
 
-def check_targets(targets: list[Plain], server: Server) -> Iterator[CheckResult]:
+def _check_targets(it: Check, targets: list[Plain]) -> None:
     """Check that each Sluice Pod is scraped. Targets that are up get one result per job."""
-    ours = [one for one in targets if _is_ours(one, server.installation.namespace)]
-    up: dict[str, int] = defaultdict(int)
+    doctor, up = it.doctor, Counter[str]()
+    ours = [one for one in targets if _is_ours(one["labels"], doctor.namespace)]
     for one in ours:
-        labels = one["labels"]
         if one["health"] == "up":
-            up[labels["job"]] += 1
+            up[one["labels"]["job"]] += 1
         else:
-            yield _target_down(one, server)
+            _report_target(doctor, one, it.step)
     for job, count in sorted(up.items()):
-        yield RESULT.ok(f"targets {job}", f"{count} up")
+        doctor.about(f"targets {job}").ok(f"{count} up")
     if not ours:
-        place = server.installation.namespace
-        message = f"Prometheus scrapes no Pods in {place}, so error and latency gates get no data"
-        yield RESULT.warning(server.subject, message, _port_forward(server))
+        place = doctor.namespace
+        it.warn(f"Prometheus scrapes no Pods in {place}, so error and latency gates get no data")
 
 
-def check_series(server: Server, labels: Mapping[str, str]) -> CheckResult:
+def _check_series(server: Service, labels: Mapping[str, str]) -> None:
     """Check that request metrics exist. There are none before the first request to a model.
 
     `labels` are the labels that the operator requires on every series.
@@ -118,19 +111,16 @@ def check_series(server: Server, labels: Mapping[str, str]) -> CheckResult:
     answer = server.get(QUERY, {"query": query})
     if not answer.fine:
         return server.report_failure(QUERY, answer)
-    result: list[Any] = (answer.plain.get("data") or {}).get("result") or []
-    names = sorted(one["metric"]["__name__"] for one in result)
-    with_labels = f" with {', '.join(fixed)}" if fixed else ""
+    names = sorted(one["metric"]["__name__"] for one in answer.require().find("data.result", ()))
+    it, with_labels = server.doctor.about("series"), f" with {', '.join(fixed)}" if fixed else ""
     if names:
-        return RESULT.ok("series", f"{', '.join(names)}{with_labels}")
+        return it.ok(f"{', '.join(names)}{with_labels}")
     message = f"found none of {', '.join(one.metric for one in FAMILIES)}{with_labels}"
-    return RESULT.not_installed("series", f"{message}: no model has received a request yet")
+    return it.absent(f"{message}: no model has received a request yet")
 
 
-def _read_settings(installation: Installation) -> Settings:
+def _parse_settings(known: Mapping[str, str]) -> Settings:
     """Return the operator's Prometheus settings, or the defaults if they are invalid."""
-    operator = installation.operator
-    known = operator.values if isinstance(operator, OperatorSettings) else {}
     given = ("prometheus_headers", "prometheus_labels")
     try:
         return prometheus_settings({f"{PREFIX}{n.upper()}": known[n] for n in given if n in known})
@@ -138,34 +128,19 @@ def _read_settings(installation: Installation) -> Settings:
         return Settings()
 
 
-def _is_ours(target: Plain, namespace: str) -> bool:
-    labels = target["labels"]
-    return labels.get("namespace") == namespace or str(labels["job"]).startswith(OUR_JOBS)
+def _is_ours(labels: Mapping[str, str], namespace: str) -> bool:
+    return labels.get("namespace") == namespace or labels["job"].startswith(OUR_JOBS)
 
 
-def _target_down(target: Plain, server: Server) -> CheckResult:
-    labels, pod = target["labels"], target["labels"].get("pod", "")
-    message = (
-        f"{target['scrapeUrl']} is {target['health']}:"
-        f" {target.get('lastError') or 'not scraped yet'}"
-    )
-    subject = f"target {labels['job']} {pod or labels.get('instance', '')}".strip()
-    step = _port_forward(server)
-    if pod:
-        step = server.installation.commands.describe("pod", pod, labels.get("namespace", ""))
-    if target["health"] == "unknown" or (pod and _is_new(pod, labels, server.installation)):
-        return RESULT.warning(subject, message, step)
-    return RESULT.failure(subject, message, step)
-
-
-def _is_new(pod: str, labels: Plain, installation: Installation) -> bool:
-    found = installation.one("v1", "pods", pod, labels.get("namespace", ""))
-    known = found if isinstance(found, dict) else {"metadata": {}}
-    return installation.is_new(known["metadata"].get("creationTimestamp"))
-
-
-def _port_forward(server: Server) -> str:
-    address = server.address
-    return server.installation.commands.port_forward(
-        address.service, address.port, address.namespace
-    )
+def _report_target(doctor: Doctor, target: Plain, step: str) -> None:
+    """Report a target that is not up."""
+    labels, is_minor = target["labels"], target["health"] == "unknown"
+    if pod := labels.get("pod"):
+        namespace = labels.get("namespace") or doctor.namespace
+        step = doctor.commands.describe("pod", pod, namespace)
+        with suppress(UnknownError):
+            found = doctor.get("v1/pods", pod, namespace)
+            is_minor |= found is not None and doctor.is_new(found.created)
+    it = doctor.about(f"target {labels['job']} {pod or labels.get('instance', '')}".strip(), step)
+    cause = target.get("lastError") or "not scraped yet"
+    it.fail(f"{target['scrapeUrl']} is {target['health']}: {cause}", is_minor=is_minor)

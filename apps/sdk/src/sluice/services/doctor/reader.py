@@ -1,4 +1,4 @@
-"""Reads through the API server without raising. A failure is returned as a value with a reason.
+"""Reads through the API server with the user's permissions.
 
 Requests for services and logs also go through the API server, so only a kubeconfig is needed.
 """
@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from functools import partial
+from functools import cached_property, partial
 from http import HTTPStatus
 from types import MappingProxyType
 from typing import Any
@@ -29,25 +29,64 @@ ONLY_METADATA = "application/json;as={};g=meta.k8s.io;v=v1"
 """The Accept header for metadata only, so that the contents of Secrets are never read."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Unknown:
-    """The result of a failed lookup."""
+class Body(dict[str, Any]):
+    """A Kubernetes object, or a part of one."""
 
-    why: str
-    code: int = NO_ANSWER
-
-    @property
-    def no_kind(self) -> bool:
-        """Whether the API server does not know the kind at all."""
-        return self.code == HTTPStatus.NOT_FOUND
+    def find(self, path: str, default: Any = None) -> Any:
+        """Return the value at a dotted path, or the default if any part of it is missing."""
+        value: Any = self
+        for key in path.split("."):
+            value = (value or {}).get(key)
+        return default if value is None else value
 
     @property
-    def refused(self) -> bool:
-        """Whether the request failed authentication or authorization."""
-        return self.code in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}
+    def name(self) -> str:
+        """The name in the metadata."""
+        return str(self["metadata"]["name"])
+
+    @property
+    def namespace(self) -> str:
+        """The namespace, which is empty if the object is cluster-scoped."""
+        return str(self.find("metadata.namespace", ""))
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """The labels in the metadata."""
+        return dict(self.find("metadata.labels", {}))
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        """The annotations in the metadata."""
+        return dict(self.find("metadata.annotations", {}))
+
+    @property
+    def created(self) -> str:
+        """The creation time, which is empty if the object has none."""
+        return str(self.find("metadata.creationTimestamp", ""))
+
+    @property
+    def conditions(self) -> list[Plain]:
+        """The conditions in the status."""
+        return list(self.find("status.conditions", ()))
+
+    def condition(self, kind: str) -> Plain:
+        """Return the condition of a type, which is empty if the object has none."""
+        return next((one for one in self.conditions if one["type"] == kind), {})
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+class UnknownError(Exception):
+    """A lookup failed. `Doctor.check` reports this, so that no check has to."""
+
+    def __init__(self, answer: "Answer") -> None:
+        super().__init__(answer.said)
+        self.answer = answer
+
+
+class NotFoundError(UnknownError):
+    """The object does not exist. For a list, the API server does not know the kind."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Answer:
     """The response to one request."""
 
@@ -62,6 +101,11 @@ class Answer:
         return HTTPStatus.OK <= self.code < HTTPStatus.MULTIPLE_CHOICES
 
     @property
+    def refused(self) -> bool:
+        """Whether the request failed authentication or authorization."""
+        return self.code in {HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN}
+
+    @cached_property
     def plain(self) -> Plain:
         """The body as a JSON object, or an empty dict if it is not one."""
         try:
@@ -81,9 +125,15 @@ class Answer:
         words = self.plain.get("message") or self.body[:300].decode(errors="replace")
         return str(words).strip() or f"HTTP {self.code}"
 
-    def unknown(self) -> Unknown:
-        """Convert an error response to an `Unknown`."""
-        return Unknown(why=self.said, code=self.code)
+    def require(self) -> Body:
+        """Return the body of a successful response.
+
+        Raises:
+            UnknownError: The request failed.
+        """
+        if self.fine:
+            return Body(self.plain)
+        raise (NotFoundError if self.code == HTTPStatus.NOT_FOUND else UnknownError)(self)
 
 
 class Reader:
@@ -124,21 +174,20 @@ class Reader:
         moment = _moment(response.headers.get("Date"))
         return Answer(code=response.code, body=response.body, at=moment)
 
-    def one(self, path: str, *, metadata: bool = False) -> Plain | Unknown | None:
-        """Return one object, or None if it does not exist."""
+    def one(self, path: str, *, metadata: bool = False) -> Body | None:
+        """Return one object, or None if it does not exist.
+
+        Raises:
+            UnknownError: The request failed.
+        """
         accept = ONLY_METADATA.format("PartialObjectMetadata") if metadata else JSON
         answer = self.ask(path, accept=accept)
-        if answer.fine:
-            return answer.plain
-        return None if answer.code == HTTPStatus.NOT_FOUND else answer.unknown()
+        return None if answer.code == HTTPStatus.NOT_FOUND else answer.require()
 
-    def listed(
-        self, path: str, selector: str = "", *, metadata: bool = False
-    ) -> list[Plain] | Unknown:
-        """List the objects that match a label selector."""
+    def ask_list(self, path: str, selector: str, *, metadata: bool = False) -> Answer:
+        """Request the objects that match a label selector."""
         accept = ONLY_METADATA.format("PartialObjectMetadataList") if metadata else JSON
-        answer = self.ask(path, {"labelSelector": selector} if selector else None, accept=accept)
-        return list(answer.plain.get("items") or ()) if answer.fine else answer.unknown()
+        return self.ask(path, {"labelSelector": selector} if selector else None, accept=accept)
 
 
 def _moment(date: str | None) -> datetime:

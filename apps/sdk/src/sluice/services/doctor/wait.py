@@ -2,17 +2,18 @@
 
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import find_unpulled, is_pull_hopeless
-from sluice.services.doctor.installation import PART_OF, SERVER_NAME, Installation
-from sluice.services.doctor.reader import Plain, Unknown
+from sluice.services.doctor.installation import PART_OF, SERVER_NAME, Doctor
+from sluice.services.doctor.reader import UnknownError
+from sluice.services.doctor.release import DEFAULT_CLASS
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.storage import DEFAULT_CLASS
-from sluice.services.doctor.workloads import RESULT, PodProblem, find_pod_problem
+from sluice.services.doctor.workloads import find_pod_problem
 from sluice.services.messages.durations import parse_option
 
 POLL_SECONDS: Final = 3.0
@@ -30,12 +31,12 @@ def parse_seconds(duration: str) -> float:
 
 
 def wait_for_start(
-    look: Callable[[], Installation], seconds: float, on_change: Callable[[str], None]
+    look: Callable[[], Doctor], seconds: float, on_change: Callable[[str], None]
 ) -> tuple[CheckResult, ...]:
     """Wait until everything has started or the time is up.
 
     Args:
-        look: Returns the installation with no cached lookups.
+        look: Returns a doctor with no cached lookups.
         seconds: The longest time to wait.
         on_change: Called with a description whenever the set of pending objects changes.
 
@@ -44,9 +45,9 @@ def wait_for_start(
     """
     deadline, shown = time.monotonic() + seconds, ""
     while True:
-        installation = look()
-        results = run_checks(installation, _STARTUP)
-        if final := _find_final_failures(installation, results, is_first=not shown):
+        doctor = look()
+        results = run_checks(doctor, _STARTUP)
+        if final := _find_final_failures(doctor, results, is_first=not shown):
             return final
         pending = _describe([one.object for one in results if _is_pending(one)])
         if not pending:
@@ -73,32 +74,30 @@ def _is_pending(result: CheckResult) -> bool:
 
 
 def _find_final_failures(
-    installation: Installation, results: Sequence[CheckResult], *, is_first: bool
+    doctor: Doctor, results: Sequence[CheckResult], *, is_first: bool
 ) -> tuple[CheckResult, ...]:
     """Return a failed login, a missing release or StorageClass, and images that cannot be pulled.
 
     A crash is not final, because a service may restart until its database is ready.
     """
     failures = tuple(one for one in results if one.status is CheckStatus.FAILURE)
-    version = installation.version_response
+    version = doctor.version_response
     if not version.fine:
-        return failures if is_first or version.unknown().refused else ()
-    if not installation.workloads:
-        return failures
-    pods = installation.listed("v1", "pods")
-    problems = [] if isinstance(pods, Unknown) else map(_find_hopeless_pull, pods)
-    describe = installation.commands.describe
-    unpulled = (
-        RESULT.failure(f"pod {problem.pod}", problem.message, describe("pod", problem.pod))
-        for problem in problems
-        if problem
-    )
+        return failures if is_first or version.refused else ()
+    with suppress(UnknownError):
+        if not doctor.list_workloads():
+            return failures
+    unpulled = doctor.run(Group.RELEASE, _check_pulls)
     return (*(one for one in failures if one.object == DEFAULT_CLASS), *unpulled)
 
 
-def _find_hopeless_pull(pod: Plain) -> PodProblem | None:
+def _check_pulls(doctor: Doctor) -> None:
     """Consider the Pods of Sluice and of Seldon, which are not part of the release."""
-    name, labels = pod["metadata"]["name"], pod["metadata"].get("labels", {})
-    is_ours = labels.get(PART_OF) == "sluice" or SERVER_NAME in labels or name.startswith("seldon")
-    problem = find_pod_problem(pod) if is_ours and list(find_unpulled([pod])) else None
-    return problem if problem and is_pull_hopeless(problem.message) else None
+    for pod in doctor.list_known("v1/pods"):
+        name, labels = pod.name, pod.labels
+        is_ours = (
+            labels.get(PART_OF) == "sluice" or SERVER_NAME in labels or name.startswith("seldon")
+        )
+        problem = find_pod_problem(pod) if is_ours and list(find_unpulled([pod])) else None
+        if problem and is_pull_hopeless(problem.message):
+            doctor.about(f"pod {name}").fail(problem.message, doctor.commands.describe("pod", name))

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
-from sluice.services.doctor.result import CheckResult, ResultFactory
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice.services.installation.target import Target
 
@@ -39,4 +39,4 @@ def _report_untested(found: tuple[CheckResult, ...]) -> tuple[CheckResult, ...]:
     if [one.object for one in found] == ["kubeconfig"]:
         return (replace(found[0], message=f"{found[0].message}; {local}"),)
     message = f"no model was tested; before an upgrade, add --image NEW_SERVING_IMAGE, or {local}"
-    return (*found, ResultFactory(Group.MODELS).not_asked("models", message))
+    return (*found, CheckResult(Group.MODELS, "models", CheckStatus.NOT_ASKED, message))

@@ -4,6 +4,7 @@ import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
@@ -17,7 +18,7 @@ from sluice_operator.rollout.rules.actions import find_previous_stable
 from sluice_package.trial import Trial, run_trial
 
 from sluice.services.doctor.group import Group
-from sluice.services.doctor.result import CheckResult, ResultFactory
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
@@ -26,7 +27,7 @@ from sluice.services.messages.usage import check_usage
 from sluice.services.packages.loading import open_package
 from sluice.services.predict.settings import ModelSettings
 
-RESULT = ResultFactory(Group.MODELS)
+_result = partial(CheckResult, Group.MODELS)
 _CONTAINER = (
     *("run", "--rm", "--interactive", "--network=none", "--read-only", "--tmpfs=/tmp"),
     *("--cap-drop=ALL", "--security-opt=no-new-privileges", "--entrypoint=python", "--"),
@@ -50,22 +51,26 @@ def check_models(scope: ModelScope) -> Iterator[CheckResult]:
     try:
         deployments = installation.list_deployments()
     except KNOWN_ERRORS as error:
-        yield RESULT.failure("models", format_message(error), target.format_command("doctor"))
+        yield _result(
+            "models", CheckStatus.FAILURE, format_message(error), target.format_command("doctor")
+        )
         return
     if not deployments:
         message = f"there is no deployment in {', '.join(target.selectors.values())}"
-        yield RESULT.failure("models", message, target.format_command("rollout", "list"))
+        yield _result(
+            "models", CheckStatus.FAILURE, message, target.format_command("rollout", "list")
+        )
     workspace = installation.find_workspace(scope.workspace)
     for body in deployments:
         for revision, role in _list_revisions(body).items():
             subject = f"{name_of(body)}: {role} {hide_passwords(revision.uri)}"
             if revision.server:
-                yield RESULT.not_asked(subject, "it runs in your own server")
+                yield _result(subject, CheckStatus.NOT_ASKED, "it runs in your own server")
                 continue
             name = next((one.partition("@")[0] for one in revision.requirements if "@" in one), "")
             if scope.images and name not in commands:
                 why = f"an upgrade does not change its image; to test it, add --image {name}=IMAGE"
-                yield RESULT.not_asked(subject, why)
+                yield _result(subject, CheckStatus.NOT_ASKED, why)
                 continue
             inform(f"testing {subject}")
             uri = choose_revision({"name": revision.name, "uri": revision.uri}, body["status"]).uri
@@ -122,7 +127,9 @@ def _check(
     except KNOWN_ERRORS as error:
         return _report(subject, Trial(problem=format_message(error), has_run=False), model, scope)
     if scope.images and not trial.has_run:  # the package is intact, so the container may not start
-        return RESULT.failure(subject, trial.problem, shlex.join([*command, "--version"]))
+        return _result(
+            subject, CheckStatus.FAILURE, trial.problem, shlex.join([*command, "--version"])
+        )
     return _report(subject, trial, model, scope)
 
 
@@ -135,8 +142,10 @@ def _report(subject: str, trial: Trial, model: ModelSettings, scope: ModelScope)
     place = scope.target if trial.has_run or scope.target.traits.runs_pods else Target()
     step = place.format_command(*words, hide_passwords(model.model), *where)
     if trial.problem:
-        return RESULT.failure(subject, trial.problem, step)
+        return _result(subject, CheckStatus.FAILURE, trial.problem, step)
     if trial.warning:
-        return RESULT.warning(subject, trial.warning, step)
+        return _result(subject, CheckStatus.WARNING, trial.warning, step)
     result = "passes its self-check" if trial.is_verified else "runs with its original libraries"
-    return RESULT.ok(subject, result + (trial.environment and f" in {trial.environment}"))
+    return _result(
+        subject, CheckStatus.OK, result + (trial.environment and f" in {trial.environment}")
+    )
