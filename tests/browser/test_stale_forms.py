@@ -10,6 +10,8 @@ from sluice_ledger.url import open_ledger
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from support.console.browser import open_page, visit
+from support.console.rollouts import ADDRESS, reconcile_in_background
+from support.console.situations import start_canary
 from support.console.watched import serve_churn
 from support.ledger.review_rows import fill
 from support.local.simulated import wanted
@@ -33,6 +35,30 @@ def test_an_alarm_that_a_refresh_has_shown_can_be_acknowledged(browser, tmp_path
         page.click("#verb-Acknowledge")
         expect(page.locator("#notice, #refusal")).to_contain_text("acknowledged", timeout=10_000)
         expect(page.locator("#timeline")).to_contain_text("Looking")
+
+
+def test_a_form_is_out_of_date_after_another_tab_has_reversed_its_action(browser, tmp_path):
+    def open_form(tab, key):
+        tab.goto(page.url)
+        tab.click(f"#action-{key}")
+        tab.get_by_label("Reason").fill("Checking")
+        return tab.locator("#confirm button")
+
+    laptop = start_canary(tmp_path)
+    with (
+        reconcile_in_background(laptop),
+        serve_console(Target(home=laptop.home.root), 0) as address,
+        open_page(browser, address) as page,
+    ):
+        visit(page, ADDRESS)
+        first, second = page.context.new_page(), page.context.new_page()
+        waiting = open_form(first, "pause")
+        for key in ("pause", "resume"):
+            open_form(second, key).click()
+            expect(second.locator("#notice")).to_contain_text("Done")
+        waiting.click()
+        expect(first.locator("#stale-action")).to_contain_text("has changed since")
+    assert laptop.status.pause is None
 
 
 def test_the_back_button_returns_to_the_labelled_row(browser, tmp_path):

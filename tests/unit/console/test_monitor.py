@@ -354,6 +354,12 @@ def test_an_incident_shows_its_diagnosis_as_text(home, client):
     assert all("'<b>[red]gold'" in one for one in (shown, printed))
 
 
+def test_a_long_summary_has_a_short_headline_and_ends_with_a_whole_word(home, client):
+    write_incident(home.objects, summary=f"Inputs have drifted. {'column ' * 100}"[:500])
+    assert client.read(INCIDENT_PAGE)["conclusion"].count("column … See the current") == 1
+    assert re.search(r">\s*Inputs have drifted.\s*</", client.get(INCIDENT_PAGE).text)
+
+
 def test_an_incident_links_to_its_runbook_and_names_an_ended_alarm(home, client):
     timeline = [{"at": hours_ago(1), "reason": "AnswerDriftEnded", "message": "It has ended"}]
     write_incident(home.objects, runbook="https://wiki.example/drift", timeline=timeline)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from sluice.services.installation.target import Target
-from sluice.services.review.labelling import Question, identify_row
+from sluice.services.review.labelling import Labeller, Question, identify_row
 from sluice.services.review.queue import ReviewQueue
 from sluice_console.labelling import serve_labelling
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, ReviewReason
@@ -61,6 +61,12 @@ def test_each_row_is_shown_once_and_a_skipped_row_stays(ledger, console):
     assert "No more rows" in console.read(PAGE)["end"]
     enqueue(ledger, [review_row("later", INPUTS, revision="loans-1.batch")])
     assert 'value="0" data-key="0"' in console.get(PAGE).text
+
+
+def test_two_users_start_with_different_rows(ledger):
+    enqueue(ledger, [review_row(f"more-{one}", INPUTS) for one in range(50)])
+    labellers = (Labeller(ReviewQueue(ledger), "loans", one) for one in (USER, OTHER))
+    assert len({one.find_position().question.key for one in labellers}) == 2
 
 
 def test_the_page_does_not_depend_on_the_prediction_until_it_is_requested(tmp_path):

@@ -1,7 +1,8 @@
 """Labelling a review queue one row at a time, by any number of users at once.
 
-Rows are ordered by a hash of their request, so the order reveals nothing about the predictions.
-Those that decide a rollout keep the random order in which they were drawn.
+Rows are ordered by a hash of their request and the user. The order reveals nothing about the
+predictions, and two users rarely get the same row. Rows that decide a rollout keep the random order
+in which they were drawn.
 """
 
 import hashlib
@@ -110,7 +111,8 @@ class Labeller:
         places = {identify_row(row): at for at, row in enumerate(rollout.rows if rollout else ())}
 
         def order(one: str) -> tuple[int, str]:
-            return places.get(one, -1), one
+            digest = hashlib.sha256(f"{one} {self._by}".encode()).hexdigest()
+            return places.get(one, -1), digest if one else ""
 
         key = key or min(
             (one for one in waiting if order(one) > order(after)), key=order, default=""
