@@ -298,7 +298,7 @@ monitor:
   ledgerToken:
     # Secret with the token. Defaults to the operator's.
     existingSecret: ''
-    # Key of the token in the Secret. The token requires the scopes `read` and `monitor`.
+    # Key of the token in the Secret. It requires the scopes `read`, `monitor` and `explain`.
     key: monitor-token
   # Permission to create Jobs for `spec.retraining`.
   retraining:

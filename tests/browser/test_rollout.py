@@ -18,6 +18,7 @@ from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
 from support.cli.demo_played import answer, taken_back
 from support.console.browser import PHONE, check_page, open_page, visit
+from support.console.explanation import WHY, store_explanation
 from support.console.rollouts import (
     ADDRESS,
     ERRORS,
@@ -109,6 +110,20 @@ def test_the_reports_show_the_outcome_and_the_harmed_segment(browser, tmp_path):
         check_page(page, "rollout-report")
         page.goto((tmp_path / "demo.html").as_uri())
         check_page(page, "demo-report")
+
+
+def test_an_explanation_fits_a_phone_and_stays_text(page, laptop, tmp_path):
+    start(laptop, "2", Behaviour(worse=0.05), STEPS, GATES).until(Phase.ROLLED_BACK, 60).run(1)
+    store_explanation(laptop)
+    record = load_attempt(Target(home=laptop.home.root), NAME, 2)
+    write_report(tmp_path / "explain.html", record, select_decisions(record, ""))
+    with hold_lock(laptop.home):
+        visit(page, ADDRESS)
+        expect(page.locator("#status")).to_contain_text(WHY.summary)
+        check_page(page, "rollout-why")
+    with open_page(page.context.browser, (tmp_path / "explain.html").as_uri()) as report:
+        expect(report.locator("#why")).to_contain_text(WHY.findings[0].where)
+        check_page(report, "rollout-report-why")
 
 
 def test_a_trade_off_is_shown_and_accepted(browser, tmp_path):

@@ -161,7 +161,7 @@ def test_a_secret_without_the_log_token_does_not_block_an_upgrade(control_plane,
 def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
     secret = named(rendered(profile("kind")), "Secret", "sluice-ledger")
     words = {key: base64.b64decode(value) for key, value in secret["data"].items()}
-    (tmp_path / "tokens.json").write_bytes(words["tokens-4.json"])
+    (tmp_path / "tokens.json").write_bytes(words["tokens-5.json"])
     tokens = TokenStore(tmp_path / "tokens.json")
     may = {
         name: entry.scopes
@@ -170,7 +170,7 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         and (entry := tokens.find_entry(words[name].decode())) is not None
     }
     assert may == {
-        "operator-token": (Scope.READ, Scope.OPERATE),
+        "operator-token": (Scope.READ, Scope.OPERATE, Scope.EXPLAIN),
         "audit-token": (Scope.AUDIT,),
         "backtest-token": (Scope.REVIEW, Scope.RECORD, Scope.BACKTEST),
         "console-token": (Scope.REVIEW, Scope.LABEL, Scope.AUDIT),
@@ -178,15 +178,16 @@ def test_each_ledger_token_grants_its_intended_access(tmp_path: Path) -> None:
         "label-token": (Scope.LABEL,),
         "log-token": (Scope.LOG,),
         "erase-token": (Scope.ERASE,),
-        "monitor-token": (Scope.READ, Scope.MONITOR),
+        "monitor-token": (Scope.READ, Scope.MONITOR, Scope.EXPLAIN),
         "streams-token": (Scope.WRITE, Scope.LABEL, Scope.MONITOR),
         "review-token": (Scope.REVIEW, Scope.LABEL),
         "training-token": (Scope.REVIEW, Scope.RECORD),
     }
     assert tokens.find_entry("guessed") is None
-    assert words["tokens.json"] == words["tokens-4.json"]  # `existingSecret` reads the first
+    assert words["tokens.json"] == words["tokens-5.json"]  # `existingSecret` reads the first
     assert b'"log"' in words["tokens-3.json"]
     assert b"backtest" not in words["tokens-3.json"], "the Pods of 0.3 would reject this scope"
+    assert b"explain" not in words["tokens-4.json"], "the Pods of 0.4 would reject this scope"
 
 
 @pytest.mark.parametrize(

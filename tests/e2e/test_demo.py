@@ -1,5 +1,6 @@
 """The demo as a user runs it: what it guarantees, and what remains after an interruption."""
 
+import html
 import json
 import os
 import re
@@ -116,6 +117,20 @@ def test_the_silently_worse_candidate_never_serves_a_user(summary):
     v4 = rollout(summary, "v4")
     assert v4["outcome"] == "RolledBack"
     assert (v4["peak_weight"], v4["answered_by_candidate"], v4["user_errors"]) == (0, 0, 0)
+
+
+@pytest.mark.parametrize(
+    "sentence",
+    [
+        r'The candidate fails where origin = "EWR", which does not occur in its training data',
+        r'The candidate predicts "\w+" for \d+% of \d+ rows, against|extra loss is where label',
+    ],
+    ids=["v3", "v4"],
+)
+def test_each_rollback_is_explained_in_the_result_and_the_report(played, sentence):
+    result = (played / "output.log").read_text().partition("\nresult\n")[2]
+    assert re.search(sentence, " ".join(result.split()))
+    assert re.search(sentence, html.unescape((played / "report.html").read_text()))
 
 
 def test_only_the_candidate_fails_requests(summary):

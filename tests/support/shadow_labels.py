@@ -10,6 +10,7 @@ from sluice_core.api.defaults import apply_defaults
 from sluice_core.tally import ModelObjective
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.update import update
+from sluice_ledger.interface import Ledger
 from sluice_ledger.records import Label, Prediction, Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.evidence.ledger import LedgerEvidence
@@ -25,9 +26,13 @@ _CLASSES = ("a", "b", "c")
 class LiveGate:
     """One quality gate of a package's shadow, or of its canary if the gate is Relative."""
 
-    def __init__(self, folder: Path, objective: ModelObjective, **gate: Any) -> None:
+    def __init__(self, store: Path | Ledger, objective: ModelObjective, **gate: Any) -> None:
         self.now, self._rows = 1.8e9, 0
-        self.ledger = SqliteLedger(folder / "ledger.db", clock=lambda: self.now)
+        self.ledger = (
+            SqliteLedger(store / "ledger.db", clock=lambda: self.now)
+            if isinstance(store, Path)
+            else store
+        )
         self._is_split = gate.get("comparison") == "Relative"
         own = {"name": "quality", "role": "Objective", "comparison": "Paired"} | gate
         kind = "Canary" if self._is_split else "Shadow"

@@ -35,7 +35,7 @@ class MonitorToken(Part):
     existing_secret: Filled = ""
     """Secret with the token. Defaults to the operator's."""
     key: str = "monitor-token"
-    """Key of the token in the Secret. The token requires the scopes `read` and `monitor`."""
+    """Key of the token in the Secret. It requires the scopes `read`, `monitor` and `explain`."""
 
 
 class Retraining(Part):

@@ -95,7 +95,7 @@ spec:
         - name: tokens
           secret:
             secretName: {{ tpl (default $name .Values.tokens.existingSecret) . }}
-            items: [{key: {{ if .Values.tokens.existingSecret }}tokens.json{{ else }}tokens-4.json{{ end }}, path: tokens.json}]
+            items: [{key: {{ if .Values.tokens.existingSecret }}tokens.json{{ else }}tokens-5.json{{ end }}, path: tokens.json}]
         - name: audit-key
           secret:
             secretName: {{ tpl (default (printf "%s-audit" $name) $audit.existingSecret) . }}

@@ -24,6 +24,11 @@
 {{- if eq $who "log" }}{{ $third = append $third (last $all) }}{{ end }}
 {{- end }}
 {{- end }}
+{{- $fourth := $all }}
+{{- $all = deepCopy $all }}
+{{- range $all }}
+{{- if has .name (list "operator" "monitor") }}{{ $_ := set . "scopes" (append .scopes "explain") }}{{ end }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -42,5 +47,6 @@ data:
   tokens.json: {{ dict "tokens" (ternary $earlier $all $isOld) | toJson | b64enc }}
   tokens-2.json: {{ dict "tokens" $holders | toJson | b64enc }}
   tokens-3.json: {{ dict "tokens" $third | toJson | b64enc }}
-  tokens-4.json: {{ dict "tokens" $all | toJson | b64enc }}
+  tokens-4.json: {{ dict "tokens" $fourth | toJson | b64enc }}
+  tokens-5.json: {{ dict "tokens" $all | toJson | b64enc }}
 {{- end }}

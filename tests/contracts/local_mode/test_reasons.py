@@ -2,16 +2,38 @@
 
 import json
 
+import pandas as pd
 import pytest
 import sluice
 from lightgbm import LGBMRegressor
 from sluice.services.installation.target import Target
+from sluice_features.online import open_store, write_values
+from sluice_features.online.writer import read_clock
 from support.cli.command_line import sluice as run
 from support.console.client import open_console
 from support.eventually import eventually
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN
+from support.models.view_packages import DEBTS, debt_package
 
 pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore")]
+
+
+def test_a_model_with_a_view_has_reasons_for_the_features_of_its_key(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    debt_package(tmp_path / "package")
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", url := f"sqlite:///{tmp_path}/features.db")
+    with open_store(url) as store:
+        debts, now = {"customer": [1, 2], "amount": [900.0, 9000.0]}, read_clock()
+        write_values(store, DEBTS, debts, as_of=now, event_time=now)
+    client, row = sluice.Client(), {"age": 40, "region": "north", "member": True, "amount": 1.0}
+    try:
+        client.deploy((tmp_path / "package").as_uri(), name="loans").wait()
+        found = client.predict("loans", pd.DataFrame(row | {"customer": [1, 2]}), reasons=True)
+    finally:
+        client.down()
+
+    assert found["reason_amount"].nunique() == 2
+    assert found.filter(like="reason").sum(axis=1).tolist() == pytest.approx([*found["confidence"]])
 
 
 def test_every_path_gives_the_same_reasons_until_the_subject_is_erased(tmp_path, monkeypatch):

@@ -148,7 +148,7 @@ LEDGER_PROBES: Mapping[str, tuple[str, str, Plain | None]] = {
     "write": ("POST", "/v1/predictions", {"records": []}),
     "label": ("POST", "/v1/labels", {"records": []}),
     "read": ("GET", "/v1/arrival", None),
-    "monitor": ("GET", "/v1/summaries?deployment=churn&revision=churn-1&cursor=0", None),
+    "monitor": ("GET", "/v1/served-features?deployment=churn&revision=churn-1&cursor=0", None),
     "review": ("GET", "/v1/reviews?deployment=churn&cursor=0&labelled=false", None),
     "audit": ("GET", "/v1/audit/entries", None),
     "erase": ("POST", "/v1/erasures", {"subject": "a-customer"}),
@@ -240,7 +240,7 @@ def team_ledgers(plane: ControlPlane) -> Iterator[dict[str, str]]:
         server, urls = running.enter_context(postgres()), {}
         for team in TEAMS:
             tokens = plane.folder / f"{team}-tokens.json"
-            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens-4.json"])
+            tokens.write_text(read_secret(plane, team, "sluice-ledger")["tokens-5.json"])
             started = service(server.database(), plane.folder, tokens_file=tokens)
             url = urls[team] = running.enter_context(started).url
             eventually(lambda url=url: httpx.get(f"{url}/readyz", trust_env=False).is_success, 60)

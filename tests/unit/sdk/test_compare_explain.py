@@ -60,6 +60,17 @@ def test_planted_fault_is_the_only_finding(fault, where):
     assert found.where == where
 
 
+@pytest.mark.parametrize(
+    ("days", "where"),
+    [((20, 35), ["2026-01-21 <= date <= 2026-02-04"]), ((20, 21), []), ((0, 0), [])],
+)
+def test_a_range_of_dates_is_a_finding_but_one_day_is_not(days, where):
+    numbers = np.arange(6000) // 100
+    rows = build_rows(lambda _: np.isin(numbers, range(*days)))
+    rows["day"] = pd.to_datetime(numbers, unit="D", origin="2026-01-01")
+    assert [one.where for one in explain(rows, time="day").explanation] == where
+
+
 def test_json_has_figures_that_pandas_reproduces(tmp_path):
     rows = build_rows(lambda rows: rows["region"] == "north")
     (found,) = json.loads(run(rows, tmp_path, "--explain", "-o", "json"))["explanation"]

@@ -20,7 +20,7 @@ RENEWAL_SHARE: Final = 0.2
 """The rows are read again once this share of them is new."""
 _GAIN: Final = "to measure the effect of each input, and to find the affected rows."
 NOT_RECORDED: Final = f"Set spec.recording {_GAIN}"
-NOT_ALLOWED: Final = f"Give the monitor's ledger token the scope `review` {_GAIN}"
+NOT_ALLOWED: Final = f"Give the monitor's ledger token the scope `explain` {_GAIN}"
 TOO_FEW: Final = f"At least {MIN_ROWS} of these labelled rows need recorded inputs {_GAIN}"
 NO_CAUSE: Final = "The overall error of the latest labels shows no cause, or whether to retrain."
 FAILED: Final = "The search for the cause failed. See the monitor's log."

@@ -1,9 +1,9 @@
-"""Reads the labelled rows of an attempt from the ledger, and finds where the candidate is worse."""
+"""Reads the rows of an attempt from the ledger, and finds where the candidate is worse."""
 
+import json
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
@@ -11,6 +11,7 @@ import numpy as np
 from sluice_base.tags import name_weight_tag
 from sluice_core.api.metric import Metric
 from sluice_core.tally import TallyQuery
+from sluice_core.text import format_count, to_one_line
 from sluice_core.types import GateQuery
 from sluice_judge.explain.conditions import is_id_name
 from sluice_judge.explain.losses import explain_table
@@ -20,7 +21,7 @@ from sluice_judge.pairs.table import fill_labels
 from sluice_judge.tables import PairTable
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import PAGE_ROWS, LabelledAnswer
+from sluice_ledger.monitoring import PAGE_ROWS, LabelledAnswer, name_failure_revision
 from sluice_ledger.pair_spelling import PairSpelling
 from sluice_ledger.prediction_log import LoggedPrediction, PredictionPage
 from sluice_ledger.segments import build_segment_key
@@ -36,9 +37,33 @@ _NOT_RECORDED: Final = (
 _NOT_SEARCHED: Final = (
     "To search the recorded inputs too, run `sluice rollout backtest {} --recorded`."
 )
-_ENOUGH_RECORDED, _PERIODS = 500, 8
+_NOT_ALLOWED: Final = (
+    "To see where a candidate is worse, give the operator's ledger token the scope `explain`."
+)
+_ENOUGH_RECORDED, _PERIODS, _SHOWN_CAUSES = 500, 8, 3
 _Key = tuple[str, int]
 _Cells = list[dict[str, Any]]
+
+
+def explain_failures(ledger: Ledger, deployment: str, revision: str) -> Explanation | None:
+    """Return the input values on which a model fails, if its server has traced most errors to them.
+
+    Raises:
+        LedgerError: The summaries cannot be read.
+    """
+    causes = Counter[str]()
+    for body in ledger.read_summaries(deployment, name_failure_revision(revision), 0).bodies:
+        causes.update(json.loads(body)["failures"])
+    examined, others = causes.total(), causes.pop("", 0)
+    if examined <= 2 * others:
+        return None
+    shown = causes.most_common(_SHOWN_CAUSES)
+    where, count = " or ".join(to_one_line(one) for one, _ in shown), sum(one for _, one in shown)
+    summary = (
+        f"The candidate fails where {where}, which does not occur in its training data"
+        f" ({count:,} of {format_count(examined, 'examined error')})."
+    )
+    return Explanation(summary=summary, rows=examined)
 
 
 class _Row(NamedTuple):
@@ -46,8 +71,8 @@ class _Row(NamedTuple):
 
     answer: LabelledAnswer
     label: str
-    predictions: tuple[str, str]
-    confidences: tuple[float | None, float | None]
+    predictions: tuple[str, ...]
+    confidences: tuple[float | None, ...]
     tags: Mapping[str, str]
     is_candidate: bool = False
     """In split traffic, whether the candidate has served the row."""
@@ -62,24 +87,27 @@ class AttemptRows:
     gate: GateQuery
     is_numeric: bool
 
-    def explain(self) -> Explanation | None:
-        """Return the explanation, or None if the ledger's token gives access to no rows.
+    def explain(self) -> Explanation:
+        """Return the explanation. Without the scope `explain`, only the pair log is available.
 
         Raises:
-            LedgerError: The pair log cannot be read.
+            LedgerError: The rows cannot be read.
         """
         recording, tally = self.ledger.read_recording(self.deployment), self.gate.tally
         if {*self.gate.by} & {*recording.withheld}:
             public = tuple(one for one in self.gate.by if one not in recording.withheld)
             return replace(self, gate=replace(self.gate, by=public)).explain()
+        note = _NOT_SEARCHED.format(self.deployment) if recording.rows else _NOT_RECORDED
         # Only the pair log has the rows that a default label stands for.
         if tally is None or (recording.rows and tally.default_label is None):
-            with suppress(LedgerError):  # on a cluster, the operator can read only sums and pairs
+            try:
                 return self._explain_requests()
+            except LedgerError as error:
+                if error.code != "Forbidden":
+                    raise
         if tally is None:
-            return None
+            return Explanation(summary=_NOT_ALLOWED)
         found = explain_table(self._read_pair_log(tally), self.gate.metric, tally, ())
-        note = _NOT_SEARCHED.format(self.deployment) if recording.rows else _NOT_RECORDED
         return replace(found, notes=(note,))
 
     def _read_pair_log(self, tally: TallyQuery) -> PairTable:
@@ -146,27 +174,26 @@ class AttemptRows:
 
     def _iter_pairs(self) -> Iterator[_Row]:
         gate, mirrored = self.gate, dict[_Key, LoggedPrediction]()
+        order = -1 if gate.mirrors_stable else 1
+        serving, copying = (gate.stable, gate.candidate)[::order]
         page = PredictionPage(predictions=(), cursor=gate.since or 0, has_more=True)
         for _ in range(_MAX_ENTRIES // PAGE_ROWS):
             page = self.ledger.read_predictions(self.deployment, page.cursor)
-            own = (one for one in page.predictions if one.revision == gate.candidate)
+            own = (one for one in page.predictions if one.revision == copying)
             mirrored |= {(one.request_id, one.row): one for one in own}
             if not page.has_more:
                 break
-        answers, spelling = (
-            self._read_labelled(gate.stable, gate.since or 0),
-            PairSpelling(None, None),
-        )
+        answers, spelling = self._read_labelled(serving, gate.since or 0), PairSpelling(None, None)
         names = {one.prediction.casefold(): one.prediction for one in answers}
-        names |= {new.casefold(): old for new, old in gate.classes}
+        names |= {new.casefold(): old for new, old in (one[::order] for one in gate.classes)}
         for one in answers:
             if other := mirrored.get(one.key):
                 predicted = names.get(other.prediction.casefold(), other.prediction)
                 yield _Row(
                     one,
                     spelling.spell_label(one.prediction, predicted, one.label) or "",
-                    (one.prediction, spelling.spell_candidate(one.prediction, predicted)),
-                    (one.confidence, other.confidence),
+                    (one.prediction, spelling.spell_candidate(one.prediction, predicted))[::order],
+                    (one.confidence, other.confidence)[::order],
                     {**(one.segments or {}), **(other.segments or {})},
                 )
 

@@ -28,6 +28,11 @@ def name_shadow_revision(revision: str) -> str:
     return f"{revision}.shadow"
 
 
+def name_failure_revision(revision: str) -> str:
+    """Return the revision name for summaries of failed requests, whether served or mirrored."""
+    return f"{revision}.failed"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SummaryRecord:
     """Counts of the predictions that one process made for one revision over a period."""

@@ -1,15 +1,17 @@
-"""Finds out whether a failed prediction was caused by an extreme input value.
+"""Finds out whether a failed prediction was caused by an extreme or unseen input value.
 
 The limits in this module never reject a value that the model can predict. They only select the
 suspects after a failure. See docs/internals/serving-design.md.
 """
 
+import json
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 import numpy as np
 
+from sluice_package.arrays import find_missing
 from sluice_package.buckets import bucket_middle
 from sluice_package.category_sketch import CategorySketch
 from sluice_package.number_sketch import NumberSketch
@@ -27,11 +29,12 @@ TINY: Final = 1e-30
 ORDINARY_DAYS: Final = ("1900-01-01", "2099-12-31")
 """Timestamps in this period are never extreme. The training data can extend it."""
 _ORDINARY_DAY: Final = "2020-01-15"
+_SHOWN_LENGTH: Final = 60
 _TEXT: Final = "is too far outside the training data for the model to predict (ExtremeValue)"
 
 
 class _Suspects(NamedTuple):
-    """The extreme values of one column."""
+    """The extreme or unseen values of one column."""
 
     mask: Array
     substitute: Any
@@ -74,6 +77,46 @@ class ExtremeValueFinder:
             return None
         field = names[count - 1]
         return RequestProblem(field=field, text=_TEXT, code="ExtremeValue", row=int(rows[0]))
+
+    def find_unseen(
+        self, columns: Columns, can_predict: Callable[[Columns], bool], *, is_anonymous: bool
+    ) -> str:
+        """Return the condition on an input that causes a failure, or "" if none is found.
+
+        The suspects are categories and missing values that the training data lacks. A category is
+        named only if the contract lists it, or if the request is about no known person.
+        """
+        public = (one for one in self._inputs.columns if not one.personal)
+        found = {one: self._inspect_unseen(one, columns[one.name]) for one in public}
+        unseen = {column: one for column, one in found.items() if one and one.mask.any()}
+        suspects = [(column.name, one) for column, one in unseen.items()]
+
+        def works_without_first(count: int) -> bool:
+            return not suspects or can_predict(_substitute(columns, dict(suspects[:count])))
+
+        count = bisect_left(range(len(suspects) + 1), x=True, key=works_without_first)
+        if not 0 < count <= len(suspects):
+            return ""
+        column = [*unseen][count - 1]
+        values = columns[column.name][unseen[column].mask]
+        if find_missing(values).all():
+            return f"{column.name} is missing"
+        first, is_single = str(values[0]), (values == values[0]).all()
+        if is_single and (is_anonymous or first in (column.categories or ())):
+            return f"{column.name} = {json.dumps(first[:_SHOWN_LENGTH], ensure_ascii=False)}"
+        return f"{column.name} has a new value"
+
+    def _inspect_unseen(self, column: Column, values: Array) -> _Suspects | None:
+        sketch = self._profile.columns.get(column.name)
+        if isinstance(sketch, NumberSketch) and not sketch.missing and sketch.maximum is not None:
+            return _Suspects(find_missing(values), sketch.maximum)
+        if column.type is not ColumnType.STRING or not isinstance(sketch, CategorySketch):
+            return None
+        if sketch.overflow or not (seen := sketch.categories):
+            return None
+        is_new = np.array([one not in seen for one in values.tolist()], dtype=bool)
+        mask = np.where(find_missing(values), not sketch.missing, is_new)
+        return _Suspects(mask, max(seen, key=seen.__getitem__))
 
     def _list_suspects(self, columns: Columns) -> dict[str, _Suspects]:
         found = {one.name: self._inspect(one, columns[one.name]) for one in self._inputs.columns}

@@ -47,6 +47,8 @@ class Summary(BaseModel):
     """Number of rows rejected because they violated the contract."""
     refused_columns: dict[str, int] = Field(default_factory=dict)
     """Number of rejected rows, by the contract column that caused the rejection."""
+    failures: dict[str, int] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    """A sample of the failed requests, by the condition that caused them. "" is any other cause."""
 
     def merge(self, other: "Summary") -> "Summary":
         """Return the combined summary. All counts are exact except examples and event times.
@@ -71,6 +73,7 @@ class Summary(BaseModel):
             },
             refused=self.refused + other.refused,
             refused_columns=Counter(self.refused_columns) + Counter(other.refused_columns),
+            failures=Counter(self.failures) + Counter(other.failures),
         )
 
 

@@ -209,6 +209,10 @@ class ModelService:
             answer = predict_columns(self.predictor, columns)
         except FailedModelError as error:
             if (problem := self.find_extreme_value(columns, error)) is None:
+                is_anonymous = not (identity.subject or subjects or features)
+                self.record_failure(
+                    columns, error, is_anonymous=is_anonymous and not identity.fallback
+                )
                 raise
             self._record_refusal(request, identity, [problem])
             raise RejectedRequestError([problem]) from None
@@ -220,6 +224,14 @@ class ModelService:
         if isinstance(error.__cause__, MemoryError):  # more calls could end the process
             return None
         return self.extremes.find(columns, self._can_predict)
+
+    def record_failure(self, columns: Columns, error: Exception, *, is_anonymous: bool) -> None:
+        """Report a failed prediction to the ledger, with the unseen value that has caused it."""
+        if self.traffic and not isinstance(error.__cause__, MemoryError):
+            find = self.extremes.find_unseen
+            self.traffic.record_failure(
+                lambda: find(columns, self._can_predict, is_anonymous=is_anonymous)
+            )
 
     def respond(self, request: Request, identity: RequestIdentity, rows: PredictedRows) -> Response:
         """Record the unmodified predictions, and build the response.

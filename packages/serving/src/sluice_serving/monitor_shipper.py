@@ -16,6 +16,7 @@ from sluice_ledger.monitoring import (
     DocumentKind,
     ReviewRow,
     SummaryRecord,
+    name_failure_revision,
     name_shadow_revision,
 )
 from sluice_ledger.shipper import backoff_seconds
@@ -65,6 +66,7 @@ class MonitorShipper:
         self._summaries = summaries
         self.mirrored = SummaryQueue()
         """Summaries of mirrored requests, which become a baseline if the model is promoted."""
+        self.failures = SummaryQueue()
         self._sampler = sampler
         self._reviews: list[ReviewRow] = []
         self._metrics = MonitorMetrics(settings.deployment, settings.revision)
@@ -158,6 +160,7 @@ class MonitorShipper:
     def _append_summaries(self, ledger: Ledger) -> None:
         self._drain(ledger, self._summaries, self._settings.revision)
         self._drain(ledger, self.mirrored, name_shadow_revision(self._settings.revision))
+        self._drain(ledger, self.failures, name_failure_revision(self._settings.revision))
 
     def _drain(self, ledger: Ledger, summaries: SummaryQueue, revision: str) -> None:
         while outgoing := summaries.peek():

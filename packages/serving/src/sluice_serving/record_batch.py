@@ -160,6 +160,8 @@ class BatchScorer:
             is_single = count_rows(columns) == 1
             if is_single and (problem := self._service.find_extreme_value(columns, error)):
                 raise RejectedRequestError([problem]) from None
+            if is_single:
+                self._service.record_failure(columns, error, is_anonymous=False)
             raise
 
     def _select(self, rows: Sequence[int]) -> StreamRows:

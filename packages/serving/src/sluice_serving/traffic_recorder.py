@@ -8,13 +8,14 @@ import atexit
 import logging
 import threading
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from sluice_ledger.url import find_sqlite_file
 from sluice_package.logged_features import LoggedViews
 from sluice_package.package import ModelPackage
 from sluice_package.portable.columns import Columns
 from sluice_package.reference import Reference
+from sluice_package.summary import Summary
 
 from sluice_serving.feature_logger import FeatureLogger
 from sluice_serving.input_recorder import Extras, InputRecorder, ServedInputs
@@ -36,6 +37,8 @@ PORTION_ROWS = 30_000
 """A batch with this many rows is summarized immediately, as a larger one would delay requests."""
 MIRRORED_ROWS = 5000
 """The mirrored rows that are summarized in each interval."""
+EXAMINED_FAILURES = 10
+"""The failures whose cause is searched in each tick. The search runs the model again."""
 SUMMARY_SECONDS = 55.0
 """The minimum interval between small summaries. The first rows after a pause do not wait."""
 LOCAL_SUMMARY_SECONDS = 3.0
@@ -83,6 +86,7 @@ class TrafficRecorder:
         self._due = 0.0
         self._batch = TrafficBatch()
         self._mirrored, self._mirrored_due = TrafficBatch(), 0.0
+        self._examined = 0
         self._lock = threading.Lock()
         self._wake = threading.Event()
         self._closing = threading.Event()
@@ -129,8 +133,16 @@ class TrafficRecorder:
             else:
                 self._batch.add_refused(rows, self._names.intersection(fields), at)
 
+    def record_failure(self, find_cause: Callable[[], str]) -> None:
+        """Count a failed request by its cause, from which the operator explains a rollback."""
+        self._examined += 1
+        if self._examined <= EXAMINED_FAILURES:
+            now = time.time()
+            self.shipper.failures.add(Summary(start=now, end=now, failures={find_cause(): 1}))
+
     def count(self, now: float) -> None:
         """Summarize the buffered rows if due at the monotonic time `now`. Never raises."""
+        self._examined = 0
         self._count_mirrored(now)
         with self._lock:
             batch = self._batch

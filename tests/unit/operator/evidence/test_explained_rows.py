@@ -83,9 +83,39 @@ def test_amounts_without_recording_have_no_column_to_search(tmp_path):
     assert "spec.recording" in why.notes[0]
 
 
+@pytest.mark.parametrize(
+    ("settings", "result"),
+    [(ACCURACY, "the loss is spread evenly"), (CANARY, "no segment was confirmed")],
+)
+def test_without_a_segment_the_summary_has_the_shift_of_predictions(tmp_path, settings, result):
+    labels = np.where(np.arange(50) < 5, "a", "b")
+    with open_gate(tmp_path, MANY_CLASSES, **settings) as gate:
+        gate.judge(labels, labels, np.full(50, "a"))
+        lead, figures = explain(gate).summary.split(", ")
+    assert lead == 'The candidate predicts "a" for 100% of 50 rows'
+    assert figures.endswith(f"% for stable and 10% in the labels; {result}.")
+
+
+@pytest.mark.parametrize(
+    ("errors", "summary"),
+    [
+        (
+            3,
+            "The candidate predicts 28.5 on average in 1,200 rows, against 26.5 for stable",
+        ),
+        (RNG.choice([-3, 3], ROWS), "No column can show"),
+    ],
+)
+def test_only_biased_amounts_are_described_by_their_mean(tmp_path, errors, summary):
+    with open_gate(tmp_path, AMOUNT, metric="MeanSquaredError") as gate:
+        labels = np.linspace(1, 50, ROWS)
+        gate.judge(labels, labels + 1, labels + errors)
+        assert explain(gate, is_numeric=True).summary.startswith(summary)
+
+
 def test_a_token_without_access_to_requests_gets_the_classes_and_a_command(tmp_path, monkeypatch):
     def refuse(*_):
-        raise LedgerError("the token lacks the scope monitor")
+        raise LedgerError("the token lacks the scope explain", code="Forbidden")
 
     with open_gate(tmp_path, MANY_CLASSES, **ACCURACY) as gate:
         gate.judge(LABELS, STABLE, np.where(LABELS == "c", WRONG, STABLE))

@@ -12,7 +12,9 @@ from sluice.services.history.source import _attempt_from_home
 from sluice.services.review.queue import ReviewQueue
 from sluice.services.rollouts.view import build_view, list_notes
 from sluice_base.tags import name_weight_tag
+from sluice_cli.main import app
 from sluice_core.api.metric import TALLY_METRICS
+from sluice_core.api.status import NotificationStatus
 from sluice_core.phase import Phase
 from sluice_core.tally import Tally, TallyQuery
 from sluice_core.types import ActionVerb, GateQuery, ModelComparison
@@ -22,10 +24,12 @@ from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.simulation.pair_log import SimulatedPairLog
+from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
 from support.rollout.pairs import ACCURACY, DETECT, DETECTION, HOUR, binary, shadow_policy
+from typer.testing import CliRunner
 
 ROWS = 1_200
 STABLE, CANDIDATE = revision_name("1"), revision_name("2")
@@ -53,7 +57,7 @@ def ledger(world):
 
 
 @pytest.fixture
-def laptop(tmp_path, ledger):
+def laptop(tmp_path, world, ledger):
     class Laptop(SimulatedLaptop):
         def restart(self):
             clients = replace(
@@ -65,11 +69,12 @@ def laptop(tmp_path, ledger):
                 builtin_metrics=frozenset(TALLY_METRICS),
             )
             self.controller = Controller(self.home, clients, self.hear, clock=lambda: self.seconds)
+            self.controller.explainer._open_ledger = lambda _: world.open()
 
     return Laptop.at(tmp_path / "home").wants("1").until(Phase.HEALTHY)
 
 
-def predict(ledger, pairs, rows=range(ROWS), *, mirrored=True):
+def predict(ledger, pairs, rows=range(ROWS), *, mirrored=True, is_stable_mirrored=False):
     ledger.append_predictions(
         answered(
             f"r{row}",
@@ -77,7 +82,7 @@ def predict(ledger, pairs, rows=range(ROWS), *, mirrored=True):
             str(pairs.predictions[model, row]),
             deployment=NAME,
             confidence=float(pairs.confidences[model, row]),
-            mirrored=bool(model) and mirrored,
+            mirrored=mirrored if model else is_stable_mirrored,
         )
         for model, name in enumerate((STABLE, CANDIDATE))
         for row in rows
@@ -271,6 +276,63 @@ def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, wor
     label(ledger, pairs.labels, rows)
     assert laptop.run(6).until(Phase.ROLLED_BACK).status.stable.name == STABLE
     assert all(one.equal for attempt in (2, 3) for one in laptop.home.replay(NAME, attempt))
+
+
+def read_explanation(laptop, reason):
+    """Return the sentence, which a notification and `sluice rollout get` must both have."""
+    entry = NotificationStatus(attempt=laptop.status.attempt, reason=reason, message="Found")
+    sent = laptop.controller.explainer.add_summary(("default", NAME), entry).message
+    laptop.run(2)
+    shown = CliRunner().invoke(app, ["rollout", "get", NAME, "--home", str(laptop.home.root)])
+    (stored,) = laptop.home.rollouts.find(NAME)["status"]["explanations"]
+    assert (stored["attempt"], sent) == (2, f"Found. {stored['summary']}")
+    assert stored["summary"] in " ".join(shown.stdout.split())
+    return stored["summary"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("policy", "reason"),
+    [
+        ({"onLateHarm": "Report"}, "VerdictOverturned"),
+        ({}, "LateHarm"),
+        ({"bake": "1h"}, "LateHarm"),
+    ],
+)
+@pytest.mark.parametrize("is_recorded", [False, True])
+def test_harm_on_requests_after_a_promotion_is_explained(
+    laptop, ledger, world, policy, reason, is_recorded
+):
+    start(laptop, ACCURACY | {"minSamples": 100}, **policy)
+    predict(ledger, pairs := binary())
+    label(ledger, pairs.labels)
+    laptop.until(Phase.BAKING if "bake" in policy else Phase.HEALTHY).run(3)
+    world.clock.turn(60)
+    rows, is_hit = range(ROWS, 2 * ROWS), np.arange(len(pairs.labels)) % 3 == 0
+    flagged = np.where(is_hit, "1", pairs.predictions[0])
+    worse = replace(pairs, predictions=np.stack((pairs.predictions[0], flagged)))
+    predict(ledger, worse, rows, mirrored=False, is_stable_mirrored=True)
+    label(ledger, pairs.labels, rows)
+    if is_recorded:
+        regions = {"region": np.where(is_hit, "east", "west")[rows].tolist()}
+        record_inputs(ledger, NAME, regions, ids=[f"r{one}" for one in rows], at=world.clock())
+    with laptop.controller.explainer.run():
+        laptop.pass_time(timedelta(minutes=10))
+        summary = read_explanation(laptop.run(30), reason)
+    expected = 'where region = "east"' if is_recorded else 'where label = "0"'
+    assert expected in summary
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("on_harm", ["Report", "Undo"])
+def test_corrections_that_overturn_a_shadow_are_explained(laptop, ledger, on_harm):
+    start(laptop, ACCURACY, onLateHarm=on_harm)
+    predict(ledger, pairs := binary(noise=3))
+    label(ledger, pairs.predictions[1])
+    laptop.until(Phase.HEALTHY).run(1)
+    label(ledger, pairs.labels)
+    with laptop.controller.explainer.run():
+        assert re.search(f"{ROWS:,} rows|extra loss", read_explanation(laptop.run(30), "LateHarm"))
 
 
 def promote(laptop, ledger, world):

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 import numpy as np
@@ -17,6 +17,8 @@ MIN_ROWS: Final = 5
 MISSING, RARE, FIRST = 0, 1, 2
 """The bin of missing values, that of rare categories, and the first of all others."""
 _MAX_RANGES, _MAX_CATEGORIES, _SAMPLE_ROWS = 64, 4000, 2**15
+DATE: Final = "date"
+"""The name of a row's day in a condition."""
 _SHOWN_VALUES: Final = 5
 _ID_NAME: Final = re.compile(r"(^|[\W_])(?i:id|uuid|key|index|row|unnamed)($|[\W_])|[a-z]I[Dd]$|^$")
 
@@ -132,6 +134,13 @@ def bin_numbers(name: str, numbers: FloatArray) -> Iterator[BinnedColumn]:
     repeated = values[counts >= 2 * MIN_ROWS]
     if len(repeated) and (not is_exact or is_id_name(name)):
         yield build(repeated, is_ordered=False)
+
+
+def bin_dates(days: FloatArray) -> Iterator[BinnedColumn]:
+    """Yield the ranges of days since 1970."""
+    for one in bin_numbers(DATE, days):
+        if one.is_ordered:
+            yield replace(one, values=[str(np.datetime64(int(day), "D")) for day in one.values])
 
 
 def _is_identifier(name: str, values: FloatArray, rows: int) -> bool:

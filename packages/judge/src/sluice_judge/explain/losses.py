@@ -94,9 +94,11 @@ def explain_table(
             inputs=select(),
             labels=usable.labels,
             predictions=usable.predictions[1],
+            baseline=usable.predictions[0],
             days=None
             if usable.times is None
             else np.nan_to_num(usable.times // DAY_SECONDS).astype(np.int64),
+            has_dates=usable.times is not None and bool(np.isfinite(usable.times).all()),
             groups=None if groups is None else np.where(groups, groups, ~kept.astype(np.uint64)),
             is_candidate=None if is_candidate is None else is_candidate[kept],
         )

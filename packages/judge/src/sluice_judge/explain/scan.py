@@ -65,10 +65,10 @@ class Scan:
             one if one.segment[0].column.is_label else self._grow(one.segment, columns)
             for one in seeds
         )
-        return max((self._adjust(one.segment) for one in others), key=_get_score).segment
+        return max((self.adjust(one.segment) for one in others), key=_get_score).segment
 
     def _grow(self, segment: Segment, columns: Sequence[BinnedColumn]) -> _Scored:
-        best = self._adjust(segment)
+        best = self.adjust(segment)
         while True:
             used = {one.column.name for one in best.segment if not one.column.is_label}
             has_class = len(used) < len(best.segment)
@@ -81,13 +81,13 @@ class Scan:
             found = max(self._extend(best.segment, free, _COVERAGE), key=_get_score, default=best)
             if found.score <= best.score or not self._is_needed(found.segment, -1):
                 break
-            best = self._adjust(found.segment)
+            best = self.adjust(found.segment)
         for place in reversed(range(len(best.segment))):  # a seed may be only a proxy of the fault
             if 1 < len(best.segment) > place and not self._is_needed(best.segment, place):
-                best = self._adjust(_remove(best.segment, place))
+                best = self.adjust(_remove(best.segment, place))
         return best
 
-    def _adjust(self, segment: Segment) -> _Scored:
+    def adjust(self, segment: Segment) -> _Scored:
         """Choose the values of each condition again, given the others."""
         score = 0.0
         for one in segment:

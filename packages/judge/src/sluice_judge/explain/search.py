@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import copysign, log1p, sqrt
 from typing import Any, Final
 
@@ -41,6 +41,8 @@ _MIN_UNITS: Final = 10
 """With fewer days or groups, a finding applies only to those in the table."""
 _EVEN_SCORE: Final = 5.0
 """Below this normal score of the whole loss, a segment that has all of it could be missed."""
+_SHIFT_SCORE, _SHIFT_SHARE = 3.0, 0.5
+"""A shift of the predictions is reported from this normal score and share of the extra error."""
 _CAP_QUANTILE, _COPY_CORRELATION = 0.99, 0.9999
 
 
@@ -56,9 +58,13 @@ class LossRows:
     labels: Values | None = None
     predictions: Values | None = None
     """Those of the model whose loss is explained."""
+    baseline: Values | None = None
+    """The baseline's predictions for the same rows."""
     days: Keys | None = None
     groups: Keys | None = None
     """Both are equal for rows that are not independent."""
+    has_dates: bool = False
+    """Whether `days` count from 1970, so that a segment can be a range of dates."""
     is_candidate: BoolArray | None = None
     """For split traffic with equally many rows of each model: which model served each row. Both
     losses of a row are then that model's."""
@@ -78,19 +84,29 @@ def explain_loss(rows: LossRows) -> Explanation:
     count, subject = rows.losses.shape[1], rows.names[1]
     if count < 4 * MIN_ROWS or (rows.is_candidate is not None and rows.is_candidate.all()):
         summary = f"Too few rows have a label to show where {subject} is worse ({count})."
+        if shift := _describe_shift(rows):
+            summary = f"{shift}; there are too few rows to search for a segment."
         return Explanation(summary=summary, measure=rows.measure, rows=count)
     skipped: list[str] = []
     columns, test = list(_bin_columns(rows, skipped)), _Test(rows)
-    findings = _describe_all(rows, list(_search(columns, test)))
+    days = rows.days if rows.has_dates else None
+    is_long = days is not None and len(np.unique(days)) >= _MIN_UNITS
+    dates = [*conditions.bin_dates(np.asarray(days, dtype=float))] if is_long else []
+    findings = _describe_all(rows, list(_search([*columns, *dates], test)))
     is_even = not findings and test.score(np.arange(count), np.arange(0)) >= _EVEN_SCORE
     inputs = len({one.name for one in columns if not one.is_label})
     searched = [format_count(inputs, "input")] * bool(inputs)
     searched += ["the classes"] * any(one.is_label for one in columns)
-    scope = f"{' and '.join(searched)} on {format_count(count, 'row')}"
+    searched += ["the dates"] * len(dates)
+    listed = " and ".join(filter(None, (", ".join(searched[:-1]), *searched[-1:])))
+    scope = f"{listed} on {format_count(count, 'row')}"
     if findings:
         summary = _summarize(rows, findings)
+    elif shift := _describe_shift(rows):
+        result = "the loss is spread evenly" if is_even else "no segment was confirmed"
+        summary = f"{shift}; {result}." if searched else f"{shift}."
     elif not searched:
-        summary, is_even = f"No column can show where {subject} is worse.", False
+        summary = f"No column can show where {subject} is worse."
     elif is_even:
         summary = f"The loss is spread evenly: no segment stands out in {scope}."
     else:
@@ -101,9 +117,40 @@ def explain_loss(rows: LossRows) -> Explanation:
         measure=rows.measure,
         rows=count,
         findings=findings,
-        is_even=is_even,
+        is_even=is_even and bool(searched),
         notes=(note,) * bool(skipped),
     )
+
+
+def _describe_shift(rows: LossRows) -> str:
+    """Describe a bias in predictions that accounts for much of the extra error, or return ""."""
+    labels, is_own = rows.labels, rows.is_candidate
+    if labels is None or rows.baseline is None or rows.predictions is None:
+        return ""
+    arms = np.ones((2, len(labels)), dtype=bool) if is_own is None else np.stack((~is_own, is_own))
+    if not arms.any(axis=1).all():
+        return ""
+    both, is_numeric = np.stack((rows.baseline, rows.predictions)), labels.dtype.kind == "f"
+    errors = np.abs(both - labels) if is_numeric else both != labels
+    subject, name = rows.names[1].capitalize(), ""
+    if not is_numeric:
+        gains = Counter(both[1][arms[1]].tolist())
+        gains.subtract(both[0][arms[0]].tolist())
+        name = gains.most_common(1)[0][0]
+        both, labels = (both == name).astype(float), (labels == name).astype(float)
+    (before, after), (old, new) = (one.mean(axis=1, where=arms) for one in (both, errors))
+    truth, moved = labels.mean(), replace(rows, losses=both).compute_extra()
+    is_clear = abs(moved.mean()) * sqrt(len(moved)) > _SHIFT_SCORE * moved.std()
+    if not (is_clear and 0 < _SHIFT_SHARE * (new - old) < abs(after - truth) - abs(before - truth)):
+        return ""
+    scope = format_count(len(labels), "row")
+    shown = [format_loss("", one) if is_numeric else f"{one:.0%}" for one in (after, before, truth)]
+    lead = (
+        f"{subject} predicts {shown[0]} on average in {scope}"
+        if is_numeric
+        else f"{subject} predicts {quote(name)} for {shown[0]} of {scope}"
+    )
+    return f"{lead}, against {shown[1]} for {rows.names[0]} and {shown[2]} in the labels"
 
 
 def _bin_columns(rows: LossRows, skipped: list[str]) -> Iterator[BinnedColumn]:
@@ -233,6 +280,8 @@ def _search(columns: Sequence[BinnedColumn], test: _Test) -> Iterator[tuple[Segm
         else:
             return
         left = np.flatnonzero(is_left)
+        if any(one.column.name == conditions.DATE for one in segment):  # a half lacks some days
+            segment = Scan(columns, left, test.extra[left]).adjust(segment).segment
         inside = left[match(segment, left)]
         is_class = segment[0].column.is_label
         if test.is_material(inside, left, is_class=is_class):

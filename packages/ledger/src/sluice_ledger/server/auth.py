@@ -46,6 +46,9 @@ class Scope(StrEnum):
     predictions. Used by training."""
     BACKTEST = "backtest"
     """Store backtests that a GovernancePolicy trusts. Used by backtest jobs."""
+    EXPLAIN = "explain"
+    """Read predictions, labels and summaries, and look up the recorded inputs of requests. Used by
+    the operator and the monitor to find where a model is worse."""
 
 
 _IMPLIED_SCOPES = {(Scope.READ,): Scope.OPERATE, (Scope.REVIEW,): Scope.RECORD}

@@ -1,4 +1,4 @@
-"""The routes that expose `InputStore`. Only the scope `review` can read inputs."""
+"""The routes that expose `InputStore`. Only `review` and `explain` can read inputs."""
 
 import asyncio
 from collections.abc import Callable
@@ -36,12 +36,15 @@ def add_input_routes(app: FastAPI, service: Service) -> None:
     connection = service.connection
 
     def add_post(
-        path: str, scope: Scope, model: type[BaseModel], handle: Callable[[InputStore, Any], object]
+        path: str,
+        model: type[BaseModel],
+        handle: Callable[[InputStore, Any], object],
+        *scopes: Scope,
     ) -> None:
         @app.post(
             path,
             name=handle.__name__.lstrip("_"),
-            dependencies=[Depends(require_scope(service, scope))],
+            dependencies=[Depends(require_scope(service, *scopes))],
             response_model=handle.__annotations__["return"],
             openapi_extra=describe_body(model),
         )
@@ -51,10 +54,12 @@ def add_input_routes(app: FastAPI, service: Service) -> None:
                     lambda: _respond(handle(connection.ledger(namespace), parse_model(model, body)))
                 )
 
-    add_post(api_types.RECORDING, Scope.OPERATE, api_types.RecordingIn, _set_recording)
-    add_post(api_types.INPUTS, Scope.WRITE, api_types.InputsIn, _append_inputs)
-    add_post(api_types.DROPPED_INPUTS, Scope.WRITE, api_types.DroppedIn, _report_dropped_inputs)
-    add_post(api_types.INPUT_SEARCH, Scope.REVIEW, api_types.InputKeysIn, _find_inputs)
+    add_post(api_types.RECORDING, api_types.RecordingIn, _set_recording, Scope.OPERATE)
+    add_post(api_types.INPUTS, api_types.InputsIn, _append_inputs, Scope.WRITE)
+    add_post(api_types.DROPPED_INPUTS, api_types.DroppedIn, _report_dropped_inputs, Scope.WRITE)
+    add_post(
+        api_types.INPUT_SEARCH, api_types.InputKeysIn, _find_inputs, Scope.REVIEW, Scope.EXPLAIN
+    )
 
     @app.get(api_types.RECORDING, dependencies=[Depends(require_scope(service, *_COUNT_SCOPES))])
     def recording(deployment: Named, namespace: Namespace = "") -> RecordingStatus:

@@ -154,9 +154,11 @@ def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
 def _add_reads(app: FastAPI, service: Service) -> None:
     connection = service.connection
     monitor = [Depends(require_scope(service, Scope.MONITOR))]
-    labelled = Scope.MONITOR, Scope.RECORD  # the check of a refit compares them with its table
+    explain = [Depends(require_scope(service, Scope.MONITOR, Scope.EXPLAIN))]
+    # The check of a refit compares labelled predictions with its table.
+    labelled = Scope.MONITOR, Scope.RECORD, Scope.EXPLAIN
 
-    @app.get(api_types.SUMMARIES, dependencies=monitor)
+    @app.get(api_types.SUMMARIES, dependencies=explain)
     def summaries(
         deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.SummariesOut:
@@ -172,7 +174,7 @@ def _add_reads(app: FastAPI, service: Service) -> None:
             connection.ledger(namespace).read_labelled(deployment, revision, cursor)
         )
 
-    @app.get(api_types.PREDICTION_LOG, dependencies=monitor)
+    @app.get(api_types.PREDICTION_LOG, dependencies=explain)
     def prediction_log(
         deployment: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.PredictionsOut:

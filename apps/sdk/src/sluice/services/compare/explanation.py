@@ -108,6 +108,7 @@ def _list_examples(
         values = {
             name: columns[name].cells[row].as_py() if name in columns else table.segments[name][row]
             for name in finding.columns
+            if name in columns or name in table.segments  # a date has no cell
         }
         predicted = table.predictions[:, row].tolist()
         shown = {one: _format_cell(value) for one, value in zip(_MODELS, predicted, strict=True)}

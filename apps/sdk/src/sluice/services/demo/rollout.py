@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sluice_core.api.load import load
+from sluice_core.api.metric import Metric
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
 from sluice_judge.explain.losses import has_row_losses
 from sluice_judge.explain.result import Explanation
@@ -133,13 +134,15 @@ def run_rollout(
 
 
 def _await_explanation(site: Site, name: str, attempt: Attempt) -> Explanation | None:
-    """The controller explains a rollback on labels shortly after it."""
+    """The controller explains a rollback on labels or errors shortly after it."""
     deadline = time.monotonic() + 2 * NOTIFICATION_SECONDS
     while attempt.outcome is Outcome.ROLLED_BACK and time.monotonic() < deadline:
         body = site.rollouts.find(name)
-        gates = (one for one in body["status"].get("gates", ()) if one["verdict"] == "Harm")
+        harmed = [
+            one["metric"] for one in body["status"].get("gates", ()) if one["verdict"] == "Harm"
+        ]
         why = find_explanation(body, attempt.number)
-        if why or not all(has_row_losses(one["metric"]) for one in gates):
+        if why or not all(has_row_losses(one) or one == Metric.ERROR_RATE for one in harmed):
             return why
         time.sleep(POLL_SECONDS)
     return None

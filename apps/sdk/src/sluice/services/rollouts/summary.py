@@ -163,6 +163,7 @@ def _list_alerts(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[st
     if view.get("followUp", {}).get("overturned"):
         noun = "recommendation" if view.get("logOnly") else "promotion"
         yield f"Late labels contradict the {noun} of {stable}."
+        yield summarize_loss(snapshot.body["status"], view["followUp"].get("attempt", 0))
     for one in incidents:
         yield f"Incident {name_of(one)}: {one['status'].get('summary', 'open')}"
     if not incidents and (monitor := find_condition(view, "MonitorOk")).get("reason") == "Alarm":
@@ -269,6 +270,7 @@ def _describe_ending(
         undo: Object = next((one for one in later if one["outcome"] == Outcome.PROMOTED), {})
         if undo.get("code") == "LateHarm":
             yield name_models(snapshot.view, undo["cause"])
+            yield summarize_loss(snapshot.body["status"], ending["number"])
         else:
             yield f"The promotion of {model} was undone by a user."
     else:

@@ -15,10 +15,12 @@ from sluice_package.bins import format_category
 from sluice_package.compiled import read_compilation
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import BasePredictor, CompiledPredictor, load_predictor
+from sluice_package.views import PackagedViews
 
 from sluice.errors import InvalidInputError, NotFoundError
 from sluice.services.approvals.attestations import open_stored
 from sluice.services.audit_trail.results import RequestTrace
+from sluice.services.features.entities import get_features
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.registry_access import open_registry
@@ -78,7 +80,8 @@ def explain_responses(
         for revision in dict.fromkeys(one.revision for one in served.values()):
             rows = [row for row, one in served.items() if one.revision == revision]
             with _open_package(target, *_find_revision(target, name, revision)) as package:
-                own = _explain(package, load_predictor(package), [records[row] for row in rows])
+                inputs = _add_features(target, package.views, [records[row] for row in rows])
+                own = _explain(package, load_predictor(package), inputs)
             for row, one in zip(rows, own, strict=True):
                 found[row] = one if one and _is_served(one, served[row]) else None
     except KNOWN_ERRORS as error:
@@ -155,14 +158,30 @@ def _open_package(target: Target, uri: str, digest: str) -> Iterator[ModelPackag
         yield stored.package
 
 
+def _add_features(
+    target: Target, views: PackagedViews | None, records: Sequence[Record]
+) -> Sequence[Record]:
+    """Read each request's features from the online store, as its server has just done."""
+    if views is None:
+        return records
+
+    def complete(record: Record, url: str) -> Record:
+        at = record.get(views.time.name) if views.time else None
+        key = {one.name: record[one.name] for one in views.keys if record.get(one.name) is not None}
+        stored = get_features(target, url, key, at=at) if key else ()
+        found = {one.view.digest: one.values for one in stored}
+        names = ((name, found.get(one.digest, {})) for one in views.views for name in one.features)
+        return {**record, **{name: values.get(name) for name, values in names}}
+
+    with choose_installation(target).locate_online_store() as url:
+        return [complete(one, url) for one in records]
+
+
 def _explain(
     package: ModelPackage, predictor: BasePredictor, records: Sequence[Record]
 ) -> list[Reasons | None]:
     columns = package.contract.input.columns
     names = [one.name for one in columns]
-    sent = {one.name for one in package.request_contract.input.columns}
-    if absent := [name for name in names if name not in sent and name not in records[0]]:
-        raise _refuse(f"the server looks up {', '.join(absent)} in a feature view")
     rows = parse_values(columns, {name: [one.get(name) for one in records] for name in names})
     found: list[Reasons | None] = [None] * len(records)
     if not len(rows):
