@@ -124,6 +124,7 @@ _TARGET = {
 
 
 _CLUSTER = ("namespace", "context", "kubeconfig")
+_KEYWORD = inspect.Parameter.KEYWORD_ONLY
 Command = Callable[..., None]
 
 
@@ -155,12 +156,11 @@ def with_target_excluding(*local: str, home: bool = True) -> Callable[[Command],
 
 
 def _add_target(command: Command, names: tuple[str, ...], local: tuple[str, ...]) -> Command:
-    keyword = inspect.Parameter.KEYWORD_ONLY
-    own = [one.replace(kind=keyword) for one in inspect.signature(command).parameters.values()][1:]
+    own = _list_parameters(command)[1:]
     # Typer passes the context to only one parameter.
     shared = next((one.name for one in own if one.annotation is typer.Context), "")
     if not shared:
-        own.append(inspect.Parameter("_line", keyword, annotation=typer.Context))
+        own.append(inspect.Parameter("_line", _KEYWORD, annotation=typer.Context))
 
     @wraps(command)
     def run(**given: Any) -> None:
@@ -173,12 +173,41 @@ def _add_target(command: Command, names: tuple[str, ...], local: tuple[str, ...]
         command(target, **given)
 
     options = [
-        inspect.Parameter(name, keyword, default=_TARGET[name][1], annotation=_TARGET[name][0])
+        inspect.Parameter(name, _KEYWORD, default=_TARGET[name][1], annotation=_TARGET[name][0])
         for name in names
     ]
-    run.__signature__ = inspect.Signature([*own, *options])  # type: ignore[attr-defined]
-    run.__annotations__ = {one.name: one.annotation for one in (*own, *options)}
-    return run
+    return _set_parameters(run, [*own, *options])
+
+
+def with_options(name: str, build: Callable[..., object]) -> Callable[[Command], Command]:
+    """Replace a command's parameter `name` with options that several commands share.
+
+    `build` takes the target and these options, and returns the value of the parameter. Put
+    `with_target` above this decorator.
+    """
+    target, *shared = _list_parameters(build)
+
+    def decorate(command: Command) -> Command:
+        @wraps(command)
+        def run(chosen: Target, /, **given: Any) -> None:
+            given[name] = build(chosen, **{one.name: given.pop(one.name) for one in shared})
+            command(**given)
+
+        own = _list_parameters(command)
+        place = [one.name for one in own].index(name)
+        return _set_parameters(run, [target, *own[:place], *shared, *own[place + 1 :]])
+
+    return decorate
+
+
+def _list_parameters(function: Callable[..., object]) -> list[inspect.Parameter]:
+    return [one.replace(kind=_KEYWORD) for one in inspect.signature(function).parameters.values()]
+
+
+def _set_parameters(command: Command, parameters: list[inspect.Parameter]) -> Command:
+    command.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]
+    command.__annotations__ = {one.name: one.annotation for one in parameters}
+    return command
 
 
 def _find_conflict(target: Target, line: typer.Context, local: tuple[str, ...]) -> str:

@@ -1,6 +1,5 @@
 """Prints the progress and the results of `sluice retrain`."""
 
-from dataclasses import dataclass
 from typing import Any
 
 import typer
@@ -16,17 +15,9 @@ from sluice_cli.output import console, err_console, print_json, print_warning
 from sluice_cli.rollouts import PROMOTED, ROLLED_BACK, UNDECIDED
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RetrainOptions:
-    """The options of `sluice retrain`."""
-
-    reason: str
-    force: bool
-    wait: bool
-    timeout: str
-
-
-def request_run(target: Target, name: str, options: RetrainOptions, output: Output) -> int:
+def request_run(
+    target: Target, name: str, output: Output, *, reason: str, force: bool, wait: bool, timeout: str
+) -> int:
     """Request a run, show its first update (or all with `wait`), and return the exit code.
 
     Raises:
@@ -34,24 +25,24 @@ def request_run(target: Target, name: str, options: RetrainOptions, output: Outp
         typer.BadParameter: An option is invalid.
     """
     try:
-        seconds = retraining.parse_timeout(options.timeout) if options.wait else ANSWER_SECONDS
+        seconds = retraining.parse_timeout(timeout) if wait else ANSWER_SECONDS
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--timeout") from error
     try:
-        created = retraining.request_run(target, name, options.reason, force=options.force)
+        created = retraining.request_run(target, name, reason, force=force)
     except retraining.InvalidReasonError as error:
         raise typer.BadParameter(str(error), param_hint="--reason") from error
     progress, shown = err_console if output is Output.JSON else console, ""
     for run in retraining.follow_run(target, created, seconds):
         for line in retraining.list_news(target, run, shown):
             progress.print(shown := line, markup=False, soft_wrap=True)
-        if run.settled_at if options.wait else run.status.message or run.status.log:
+        if run.settled_at if wait else run.status.message or run.status.log:
             break
     else:
         print_warning(retraining.explain_stop(target, created))
     if output is Output.JSON:
         print_json(_to_dict(run))
-    return _find_exit_code(run) if options.wait else 0
+    return _find_exit_code(run) if wait else 0
 
 
 def _find_exit_code(run: Run) -> int:

@@ -1,16 +1,18 @@
 """`sluice approvals`, `approve`, `reject`, `revoke` and `override`."""
 
 from enum import StrEnum
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from sluice.services.installation.target import Target
 
 from sluice_cli.commands.rollout import NameArgument
 from sluice_cli.options import (
+    Command,
     Output,
     OutputOption,
     complete_deployment,
+    with_options,
     with_target,
 )
 
@@ -45,6 +47,27 @@ YesOption = Annotated[
 ]
 
 
+def _prepare_decision(
+    target: Target,
+    stable: StableOption = False,
+    digest: DigestOption = "",
+    policy_digest: PolicyDigestOption = "",
+    by: AsOption = None,
+    yes: YesOption = False,
+    output: OutputOption = Output.TEXT,
+) -> Command:
+    """Return a function that shows a deployment's request and records a decision about it."""
+    from sluice.services.approvals.decisions import parse_intent
+
+    from sluice_cli.approvals import Selection, decide
+
+    def record(name: str, decision: str, **details: Any) -> None:
+        intent = parse_intent(target, decision, by=by, **details)
+        decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
+
+    return record
+
+
 @with_target
 def approvals(
     target: Target,
@@ -67,55 +90,37 @@ def approvals(
 
 
 @with_target
-def approve(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    target: Target,
+@with_options("decide", _prepare_decision)
+def approve(
     name: NameArgument,
     role: RoleOption,
     reason: ReasonOption,
     expires: Annotated[
         str | None, typer.Option(metavar="DURATION", help="how long it is valid, such as 30d")
     ] = None,
-    stable: StableOption = False,
-    digest: DigestOption = "",
-    policy_digest: PolicyDigestOption = "",
-    by: AsOption = None,
-    yes: YesOption = False,
-    output: OutputOption = Output.TEXT,
+    *,
+    decide: Command,
 ) -> None:
     """Show the evidence for a model, and approve exactly that model and rollout policy."""
-    from sluice.services.approvals.decisions import parse_intent
-
-    from sluice_cli.approvals import Selection, decide
-
-    intent = parse_intent(target, "Approve", role=role, reason=reason, expires=expires, by=by)
-    decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
+    decide(name, "Approve", role=role, reason=reason, expires=expires)
 
 
 @with_target
-def reject(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    target: Target,
+@with_options("decide", _prepare_decision)
+def reject(
     name: NameArgument,
     role: RoleOption,
     reason: ReasonOption,
-    stable: StableOption = False,
-    digest: DigestOption = "",
-    policy_digest: PolicyDigestOption = "",
-    by: AsOption = None,
-    yes: YesOption = False,
-    output: OutputOption = Output.TEXT,
+    *,
+    decide: Command,
 ) -> None:
     """Reject a model. Only a later approval by the same person lifts the rejection."""
-    from sluice.services.approvals.decisions import parse_intent
-
-    from sluice_cli.approvals import Selection, decide
-
-    intent = parse_intent(target, "Reject", role=role, reason=reason, by=by)
-    decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
+    decide(name, "Reject", role=role, reason=reason)
 
 
 @with_target
-def revoke(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    target: Target,
+@with_options("decide", _prepare_decision)
+def revoke(
     name: NameArgument,
     reason: ReasonOption,
     role: Annotated[
@@ -124,43 +129,25 @@ def revoke(  # noqa: PLR0913, PLR0917 - each is an option of the command
     is_override: Annotated[
         bool, typer.Option("--override", help="end the emergency override instead")
     ] = False,
-    stable: StableOption = False,
-    digest: DigestOption = "",
-    policy_digest: PolicyDigestOption = "",
-    by: AsOption = None,
-    yes: YesOption = False,
-    output: OutputOption = Output.TEXT,
+    *,
+    decide: Command,
 ) -> None:
     """Revoke a model's approvals. A candidate stops, and a stable model gets an incident."""
-    from sluice.services.approvals.decisions import parse_intent
-
-    from sluice_cli.approvals import Selection, decide
-
     if (role is not None) == is_override:
         raise typer.BadParameter("specify either --role or --override")
-    intent = parse_intent(target, "Revoke", role=role, reason=reason, by=by)
-    decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
+    decide(name, "Revoke", role=role, reason=reason)
 
 
 @with_target
-def override(  # noqa: PLR0913, PLR0917 - each is an option of the command
-    target: Target,
+@with_options("decide", _prepare_decision)
+def override(
     name: NameArgument,
     reason: ReasonOption,
     expires: Annotated[
         str, typer.Option(metavar="DURATION", help="how long it is valid; at most 24h")
     ],
-    stable: StableOption = False,
-    digest: DigestOption = "",
-    policy_digest: PolicyDigestOption = "",
-    by: AsOption = None,
-    yes: YesOption = False,
-    output: OutputOption = Output.TEXT,
+    *,
+    decide: Command,
 ) -> None:
     """Waive unmet conditions in an emergency. Gates still apply, and an incident opens."""
-    from sluice.services.approvals.decisions import parse_intent
-
-    from sluice_cli.approvals import Selection, decide
-
-    intent = parse_intent(target, "Override", role=None, reason=reason, expires=expires, by=by)
-    decide(target, Selection(name, stable, digest, policy_digest, yes), intent, output)
+    decide(name, "Override", role=None, reason=reason, expires=expires)

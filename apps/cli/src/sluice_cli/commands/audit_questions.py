@@ -13,6 +13,7 @@ from sluice_cli.options import (
     OutputOption,
     WorkspaceOption,
     complete_deployment,
+    with_options,
     with_target_excluding,
 )
 
@@ -62,7 +63,11 @@ def _complete_kind(incomplete: str) -> list[str]:
 
 
 def _open(
-    target: Target, ledger: str | None, workspace: Path, zone: str | None, output: Output
+    target: Target,
+    timezone: ZoneOption = None,
+    ledger: LedgerOption = None,
+    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
+    output: OutputOption = Output.TEXT,
 ) -> "Session":
     from sluice.services.audit_trail.times import parse_zone
     from sluice.services.audit_trail.trail import AuditSource
@@ -72,111 +77,91 @@ def _open(
 
     gc.set_threshold(50_000)  # each full collection would scan all entries again
     source = AuditSource(target=target, url=ledger, workspace=workspace)
-    return Session(source=source, words=Wording(parse_zone(zone)), output=output)
+    return Session(source=source, words=Wording(parse_zone(timezone)), output=output)
+
+
+_with_session = with_options("session", _open)
 
 
 @app.command()
 @with_target_excluding("ledger")
-def inventory(
-    target: Target,
-    *,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
-) -> None:
+@_with_session
+def inventory(session: "Session") -> None:
     """List the models that serve now, with their owners, risk classes and approvers."""
     from sluice.services.audit_trail.questions import list_inventory
 
-    session = _open(target, ledger, workspace, timezone, output)
     session.print_serving(list_inventory(session.source))
 
 
 @app.command()
 @with_target_excluding("ledger")
+@_with_session
 def at(
-    target: Target,
     time: Annotated[list[str], typer.Argument(help=f"a day or a moment, such as {_TIMES}")],
     *,
     deployment: DeploymentOption = None,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """Show which models served at a time or on a day, also in deleted deployments."""
     from sluice.services.audit_trail.questions import find_serving
     from sluice.services.audit_trail.times import parse_period
 
-    session = _open(target, ledger, workspace, timezone, output)
     period = parse_period(" ".join(time), session.words.zone)
     session.print_serving(find_serving(session.source, period, deployment))
 
 
 @app.command()
 @with_target_excluding("ledger")
+@_with_session
 def request(
-    target: Target,
     request_id: Annotated[str, typer.Argument(metavar="ID", help="the ID of the request")],
     *,
     deployment: DeploymentOption = None,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """Trace a prediction back to its model, approvals, training run and data."""
     from sluice.services.audit_trail.questions import trace_request
 
-    session = _open(target, ledger, workspace, timezone, output)
     session.print_request(trace_request(session.source, request_id, deployment))
 
 
 @app.command("model")
 @with_target_excluding("ledger")
+@_with_session
 def show_model(
-    target: Target,
     model: Annotated[str, typer.Argument(help=_MODEL)],
     *,
     deployment: DeploymentOption = None,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """Show who trained a model, who approved it, and on what evidence."""
     from sluice.services.audit_trail.questions import trace_model
 
-    session = _open(target, ledger, workspace, timezone, output)
     session.print_model(trace_model(session.source, model, deployment))
 
 
 @app.command()
 @with_target_excluding("ledger")
+@_with_session
 def exceptions(
-    target: Target,
     *,
     deployment: DeploymentOption = None,
     since: SinceOption = None,
     until: UntilOption = None,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """List overrides, skipped steps, manual promotions and unapproved stable models."""
     from sluice.services.audit_trail.questions import list_exceptions
     from sluice.services.audit_trail.times import parse_range
 
-    session = _open(target, ledger, workspace, timezone, output)
     ends = parse_range(since, until, session.words.zone)
     session.print_exceptions(list_exceptions(session.source, deployment, *ends))
 
 
 @app.command("log")
 @with_target_excluding("ledger")
-def show_log(  # noqa: PLR0913 - each is an option of the command
-    target: Target,
+@_with_session
+def show_log(
     *,
     deployment: DeploymentOption = None,
     kind: Annotated[
@@ -191,16 +176,12 @@ def show_log(  # noqa: PLR0913 - each is an option of the command
     limit: Annotated[
         int, typer.Option("--limit", min=0, help="show the last N entries; 0 shows all")
     ] = 100,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """List the entries of the audit log."""
     from sluice.services.audit_trail.questions import EntryFilter, read_entries
     from sluice.services.audit_trail.times import parse_range
 
-    session = _open(target, ledger, workspace, timezone, output)
     start, end = parse_range(since, until, session.words.zone)
     wanted = EntryFilter(
         name=deployment or "", kinds=kind or (), model=model, since=start, until=end, limit=limit
@@ -210,8 +191,8 @@ def show_log(  # noqa: PLR0913 - each is an option of the command
 
 @app.command()
 @with_target_excluding("ledger")
-def export(  # noqa: PLR0913 - each is an option of the command
-    target: Target,
+@_with_session
+def export(
     name: Annotated[
         str, typer.Argument(help="name of the deployment", autocompletion=complete_deployment)
     ],
@@ -225,10 +206,7 @@ def export(  # noqa: PLR0913 - each is an option of the command
     no_log: Annotated[
         bool, typer.Option("--no-log", help="omit the log for offline verification")
     ] = False,
-    timezone: ZoneOption = None,
-    ledger: LedgerOption = None,
-    workspace: WorkspaceOption = DEFAULT_WORKSPACE,
-    output: OutputOption = Output.TEXT,
+    session: "Session",
 ) -> None:
     """Write a printable dossier of a model, with its gaps and the files to verify it offline.
 
@@ -237,7 +215,6 @@ def export(  # noqa: PLR0913 - each is an option of the command
     """
     from sluice.services.audit_trail.dossier import DossierOptions, export_dossier
 
-    session = _open(target, ledger, workspace, timezone, output)
     options = DossierOptions(
         name=name,
         folder=to or Path(f"{name}-dossier"),

@@ -1,7 +1,7 @@
 """`sluice pipeline`: compile and schedule the Kubeflow training pipeline."""
 
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 from sluice.services.defaults import PROJECT_FILE
@@ -14,8 +14,12 @@ from sluice_cli.options import (
     OutputOption,
     ProjectOption,
     SettingsOption,
+    with_options,
     with_target_excluding,
 )
+
+if TYPE_CHECKING:
+    from sluice.services.training.remote import PipelineOptions
 
 app = typer.Typer(help="Compile and schedule the Kubeflow training pipeline.", no_args_is_help=True)
 BatchOption = Annotated[
@@ -83,16 +87,26 @@ def upload_raw_data(
         print_line(f"uploaded {uri}")
 
 
-@app.command("schedule")
-@with_target_excluding(home=False)
-def schedule_pipeline(
+def _read_options(
     target: Target,
-    cron: Annotated[
-        str, typer.Argument(help="minute hour day month weekday in UTC, such as '30 4 * * 1'")
-    ],
     file: ProjectOption = PROJECT_FILE,
     settings: SettingsOption = None,
     host: HostOption = "",
+) -> "PipelineOptions":
+    from sluice.services.training.remote import PipelineOptions
+
+    return PipelineOptions(file=file, settings=settings, host=host, target=target)
+
+
+@app.command("schedule")
+@with_target_excluding(home=False)
+@with_options("given", _read_options)
+def schedule_pipeline(
+    cron: Annotated[
+        str, typer.Argument(help="minute hour day month weekday in UTC, such as '30 4 * * 1'")
+    ],
+    *,
+    given: "PipelineOptions",
     output: OutputOption = Output.TEXT,
 ) -> None:
     """Schedule recurring training, replacing the project's previous schedule.
@@ -100,11 +114,10 @@ def schedule_pipeline(
     Kubeflow interprets the time as UTC, unless its cronScheduleTimezone specifies another zone.
     """
     from sluice.services.training import pipeline
-    from sluice.services.training.remote import PipelineOptions, format_schedule
+    from sluice.services.training.remote import format_schedule
 
     from sluice_cli.output import print_json, print_line
 
-    given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     made = pipeline.replace_schedule(given, cron)
     if output is Output.JSON:
         print_json(made)
@@ -114,21 +127,19 @@ def schedule_pipeline(
 
 @app.command("schedules")
 @with_target_excluding(home=False)
+@with_options("given", _read_options)
 def list_schedules(
-    target: Target,
     name: BatchOption = "",
-    file: ProjectOption = PROJECT_FILE,
-    settings: SettingsOption = None,
-    host: HostOption = "",
+    *,
+    given: "PipelineOptions",
     output: OutputOption = Output.TEXT,
 ) -> None:
     """List the project's schedules."""
     from sluice.services.training import pipeline
-    from sluice.services.training.remote import PipelineOptions, format_schedule
+    from sluice.services.training.remote import format_schedule
 
     from sluice_cli.output import print_json, print_line
 
-    given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     found = pipeline.list_schedules(given, name)
     if output is Output.JSON:
         print_json(found)
@@ -141,21 +152,18 @@ def list_schedules(
 
 @app.command("unschedule")
 @with_target_excluding(home=False)
+@with_options("given", _read_options)
 def unschedule_pipeline(
-    target: Target,
     name: BatchOption = "",
-    file: ProjectOption = PROJECT_FILE,
-    settings: SettingsOption = None,
-    host: HostOption = "",
+    *,
+    given: "PipelineOptions",
 ) -> None:
     """Delete the project's schedules. Active runs continue."""
     from sluice.services.messages.text import format_count
     from sluice.services.training import pipeline
-    from sluice.services.training.remote import PipelineOptions
 
     from sluice_cli.output import print_line
 
-    given = PipelineOptions(file=file, settings=settings, host=host, target=target)
     gone, kept = pipeline.unschedule(given, name)
     if gone or not kept:
         print_line(

@@ -38,10 +38,10 @@ def retrain(
         raise typer.BadParameter("--list cannot be combined with --reason, --force or --wait")
     if timeout and not wait:
         raise typer.BadParameter("--timeout requires --wait")
-    from sluice_cli.retraining import RetrainOptions, request_run, show_runs
+    from sluice_cli.retraining import request_run, show_runs
 
     if list_runs:
         show_runs(target, name, output)
         return
-    options = RetrainOptions(reason=reason, force=force, wait=wait, timeout=timeout)
-    raise typer.Exit(request_run(target, name, options, output))
+    code = request_run(target, name, output, reason=reason, force=force, wait=wait, timeout=timeout)
+    raise typer.Exit(code)

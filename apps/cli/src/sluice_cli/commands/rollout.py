@@ -148,10 +148,11 @@ def _request_action(
     verb: str,
     reason: str,
     *,
+    exit_code: bool,
     force: bool = False,
     findings: str | None = None,
     output: Output = Output.TEXT,
-) -> int:
+) -> None:
     from sluice.services.rollouts.actions import request_action
 
     from sluice_cli.rollouts import confirm_waivers, is_typed, report_result
@@ -161,7 +162,8 @@ def _request_action(
     result = request_action(
         target, name, verb, reason, force=force, findings=named, confirm=confirm
     )
-    return report_result(result, output)
+    code = report_result(result, output)
+    raise typer.Exit(code if exit_code else 0)
 
 
 def _add_command(command: str, verb: str, text: str) -> None:
@@ -175,8 +177,7 @@ def _add_command(command: str, verb: str, text: str) -> None:
         reason: ReasonOption = "",
         exit_code: ActionExitCodeOption = False,
     ) -> None:
-        code = _request_action(target, name, verb, reason)
-        raise typer.Exit(code if exit_code else 0)
+        _request_action(target, name, verb, reason, exit_code=exit_code)
 
 
 _add_command("pause", "Pause", "Pause the rollout at its current traffic. Guardrails stay active.")
@@ -194,10 +195,14 @@ def promote(
     findings: FindingsOption = None,
 ) -> None:
     """Approve the waiting step or, with --full, give the candidate all traffic."""
-    code = _request_action(
-        target, name, "PromoteFull" if full else "Promote", reason, findings=findings
+    _request_action(
+        target,
+        name,
+        "PromoteFull" if full else "Promote",
+        reason,
+        findings=findings,
+        exit_code=exit_code,
     )
-    raise typer.Exit(code if exit_code else 0)
 
 
 @app.command()
@@ -211,8 +216,9 @@ def accept(
     findings: FindingsOption = None,
 ) -> None:
     """Accept a candidate's trade-off, or keep a model whose promotion late labels contradict."""
-    code = _request_action(target, name, "Accept", reason, findings=findings, output=output)
-    raise typer.Exit(code if exit_code else 0)
+    _request_action(
+        target, name, "Accept", reason, findings=findings, output=output, exit_code=exit_code
+    )
 
 
 @app.command()
@@ -225,8 +231,7 @@ def skip(
     findings: FindingsOption = None,
 ) -> None:
     """Skip the current step, including its analysis."""
-    code = _request_action(target, name, "SkipStep", reason, findings=findings)
-    raise typer.Exit(code if exit_code else 0)
+    _request_action(target, name, "SkipStep", reason, findings=findings, exit_code=exit_code)
 
 
 _add_command("abort", "Abort", "Roll back the candidate now.")
@@ -245,5 +250,4 @@ def undo(
     ] = False,
 ) -> None:
     """Roll back to the previous stable revision."""
-    code = _request_action(target, name, "Undo", reason, force=force)
-    raise typer.Exit(code if exit_code else 0)
+    _request_action(target, name, "Undo", reason, force=force, exit_code=exit_code)
