@@ -8,7 +8,7 @@ from sluice._base import PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._display import build_frame, format_card, format_table
 from sluice._monitoring_results import build_drift_frame
-from sluice._options import warn_all
+from sluice._options import map_flags, warn_all
 from sluice._pipeline import Schedule, build_schedule
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
@@ -19,13 +19,12 @@ if TYPE_CHECKING:
     from sluice.services.predict import remote
     from sluice.services.predict.outcome import BatchOutcome
 
-ARGUMENTS: Final = {
-    **{f"--{name}": name for name in ("table", "query", "keep", "prefix", "probabilities")},
-    **{f"--{name}": name for name in ("base", "registry", "ledger", "workspace", "namespace")},
-    **{f"--{name}": name for name in ("settings", "host", "image", "engine")},
-    "--source": "source_options",
-    "--no-record": "record=False",
-}
+ARGUMENTS: Final = map_flags(
+    *("table", "query", "keep", "prefix", "probabilities", "base", "registry", "ledger"),
+    *("workspace", "namespace", "settings", "host", "image", "engine"),
+    source="source_options",
+    no_record="record=False",
+)
 """The Python argument for each flag of `sluice predict`."""
 
 

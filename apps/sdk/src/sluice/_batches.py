@@ -13,7 +13,7 @@ from sluice._base import PathLike, to_path
 from sluice._batch_results import ARGUMENTS, BatchResult, RemoteBatch, build_result
 from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
-from sluice._options import to_location, to_names
+from sluice._options import map_flags, to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services.backtest.result import BacktestResult
@@ -24,14 +24,11 @@ from sluice.services.tables.source_options import format_source
 if TYPE_CHECKING:
     from sluice_components.predict.progress import OnRows
 
-_BACKTEST_ARGUMENTS = {
-    **ARGUMENTS,
-    **{f"--{name}": name for name in ("model", "label", "time", "group", "since")},
-    "--training-data": "training_data",
-    "--trained-until": "trained_until",
-    "--recorded": "recorded=True",
-    "--assume-unseen": "assume_unseen=True",
-}
+_BACKTEST_ARGUMENTS = ARGUMENTS | map_flags(
+    *("model", "label", "time", "group", "since", "training_data", "trained_until"),
+    recorded="recorded=True",
+    assume_unseen="assume_unseen=True",
+)
 
 
 class Batches(Models):

@@ -5,6 +5,7 @@ from dataclasses import fields, replace
 from typing import TYPE_CHECKING, Any
 
 from sluice._boundary import public, translate_errors
+from sluice._options import map_flags
 from sluice.services.messages.python_wording import render
 
 if TYPE_CHECKING:
@@ -79,7 +80,7 @@ def compare(
     if label is None and not is_source(data):
         data, given["label"] = None, data
     names = [one.name for one in fields(CompareOptions)]
-    arguments = {f"--{name.replace('_', '-')}": name for name in names} | {"--segment": "segments"}
+    arguments = map_flags(*names, segment="segments")
     with translate_errors(arguments):
         given |= {"segments": name_segments(segments), "source": source or {}}
         result = run_comparison(data, CompareOptions(**{name: given[name] for name in names}))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
 from sluice._durations import Seconds
-from sluice._options import require_text
+from sluice._options import map_flags, require_text
 from sluice._rollout import Rollout, parse_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError
@@ -25,22 +25,14 @@ if TYPE_CHECKING:
 
 Manifest = PathLike | Mapping[str, Any] | Sequence[Mapping[str, Any]]
 
-_PLAN_ARGUMENTS: Final = {
-    f"--{name}": name.replace("-", "_")
-    for name in ("rate", "label-coverage", "label-delay", "sample-rate")
-}
-_ARGUMENTS: Final = {
-    f"--{name.replace('_', '-')}": name
-    for name in (
-        "file",
-        "project",
-        "port",
-        "host",
-        "label_maturity",
-        "label_default",
-        *Server.__slots__,
-    )
-} | {"--batch": "batch=True", "--no-labels": "labels=False", "--retrain": "retrain=True"}
+_PLAN_ARGUMENTS: Final = map_flags("rate", "label_coverage", "label_delay", "sample_rate")
+_ARGUMENTS: Final = map_flags(
+    *("file", "project", "port", "host", "label_maturity", "label_default"),
+    *Server.__slots__,
+    batch="batch=True",
+    no_labels="labels=False",
+    retrain="retrain=True",
+)
 """The Python argument for each flag in the messages that the CLI shares."""
 
 

@@ -14,7 +14,7 @@ from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._display import build_frame
 from sluice._model_results import EdgeBundle, Model, ModelImport, PackageCheck, PackageRepair
-from sluice._options import to_location, to_names, warn_all
+from sluice._options import map_flags, to_location, to_names, warn_all
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
@@ -30,20 +30,14 @@ if TYPE_CHECKING:
 
 ModelReference = ModelVersion | PathLike
 
-_ARGUMENTS: Final = {
-    **{f"--{name}": name for name in ("data", "target", "features", "classes", "regression")},
-    **{f"--{name}": name for name in ("personal", "fill", "registry", "to", "alias", "workspace")},
-    **{f"--{name}": name for name in ("objective", "code", "python", "expected")},
-    "--from": "model",
-    "--allow-unverified": "allow_unverified",
-    "--training-data": "training_data",
-    "--trained-until": "trained_until",
-    "--answer": "output",
-    "--keep-missing": "keep_missing",
-    "--source": "source_options",
-    "--register": "name",
-    "--register-in": "register_in",
-}
+_ARGUMENTS: Final = {"--from": "model"} | map_flags(
+    *("data", "target", "features", "classes", "regression", "personal", "fill", "registry", "to"),
+    *("alias", "workspace", "objective", "code", "python", "expected", "allow_unverified"),
+    *("training_data", "trained_until", "keep_missing", "register_in"),
+    answer="output",
+    source="source_options",
+    register="name",
+)
 """The Python argument for each flag of `sluice package`."""
 _IMPORTING: Final = threading.Lock()
 """An import changes the process's warning filters, which overlapping imports would not restore."""

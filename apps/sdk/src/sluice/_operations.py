@@ -24,7 +24,7 @@ from sluice._operation_results import (
     build_diagnosis,
     build_impact,
 )
-from sluice._options import require_text, to_location, to_names
+from sluice._options import map_flags, require_text, to_location, to_names
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
@@ -36,22 +36,14 @@ if TYPE_CHECKING:
 E = TypeVar("E", bound=StrEnum)
 VerifyMethod = Literal["auto", "restore", "checksum"]
 
-_REHEARSE: Final = {"--candidate": "candidates"} | {
-    f"--{name.replace('_', '-')}": name
-    for name in (
-        *("rate", "error_rate", "slow_rate", "accuracy", "disagreement", "mean_error"),
-        *("prevalence", "recall", "auc", "label_delay", "prometheus", "jobs"),
-    )
-}
-_HISTORY: Final = {"--label-delay": "label_delay"} | {
-    f"--{name}": name for name in ("target", "time", "since", "project", "keep")
-}
-_IMPACT: Final = {"--file": "projects"} | {
-    f"--{name}": name for name in ("to", "registry", "home", "namespace", "workspace")
-}
-_BACKUP: Final = {"--bucket": "buckets"} | {
-    f"--{name}": name for name in ("ledger", "mlflow", "skip", "keep", "method")
-}
+_REHEARSE: Final = map_flags(
+    *("rate", "error_rate", "slow_rate", "accuracy", "disagreement", "mean_error"),
+    *("prevalence", "recall", "auc", "label_delay", "prometheus", "jobs"),
+    candidate="candidates",
+)
+_HISTORY: Final = map_flags("label_delay", "target", "time", "since", "project", "keep")
+_IMPACT: Final = map_flags("to", "registry", "home", "namespace", "workspace", file="projects")
+_BACKUP: Final = map_flags("ledger", "mlflow", "skip", "keep", "method", bucket="buckets")
 """The Python argument for each flag of the commands."""
 
 

@@ -40,3 +40,9 @@ def warn_all(texts: Iterable[str], arguments: Mapping[str, str]) -> None:
     """Issue warnings that name Python arguments instead of command-line flags."""
     for text in texts:
         warn(render_stored(text, arguments))
+
+
+def map_flags(*arguments: str, **renamed: str) -> dict[str, str]:
+    """Return the argument for each flag. A keyword is a flag whose argument has another name."""
+    names = dict(zip(arguments, arguments, strict=True)) | renamed
+    return {f"--{flag.replace('_', '-')}": argument for flag, argument in names.items()}

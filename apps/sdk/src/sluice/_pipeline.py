@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public, translate_errors
-from sluice._options import require_text
+from sluice._options import map_flags, require_text
 from sluice.services.messages.notices import warn
 
 if TYPE_CHECKING:
     from sluice.services.training.remote import PipelineOptions
 
-_ARGUMENTS: Final = {f"--{name}": name for name in ("settings", "host", "image")}
+_ARGUMENTS: Final = map_flags("settings", "host", "image")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Any, Final
 from sluice._base import ClientBase, PathLike, make_absolute, to_path
 from sluice._boundary import public, translate_errors
 from sluice._models import ModelReference, Models
+from sluice._options import map_flags
 
 if TYPE_CHECKING:
     from sluice.services.packages.keys import SigningKey
@@ -12,10 +13,7 @@ if TYPE_CHECKING:
     from sluice.services.stages.promotion import Promotion
     from sluice.services.stages.statements import StageStatement
 
-_ARGUMENTS: Final = {
-    f"--{name}": name.replace("-", "_")
-    for name in ("key", "signature", "digest", "file", "name", "stage", "min-soak")
-}
+_ARGUMENTS: Final = map_flags("key", "signature", "digest", "file", "name", "stage", "min_soak")
 
 
 @public
