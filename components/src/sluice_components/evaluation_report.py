@@ -297,6 +297,8 @@ class CheckResult(ReportModel):
     state: CheckState
     reason: str
     """A one-sentence explanation."""
+    code: str = Field(default="", exclude=True, repr=False)
+    """Identifies the finding within one run. It is not stored, because readers reject new keys."""
 
 
 class Trial(ReportModel):

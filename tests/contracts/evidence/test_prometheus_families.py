@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 import pytest
-from sluice_operator.controller.factory import SERIES
+from sluice_operator.controller.engines import ENGINES
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
@@ -92,7 +92,11 @@ def test_every_kind_of_series_counts_what_was_served(server, shared, exporter, l
 
 def dialects() -> dict[str, MetricNames]:
     """Return every set of metric names that the settings can select."""
-    return {f"{backend.value} {series}": dialect for (backend, series), dialect in SERIES.items()}
+    return {
+        f"{backend.value} {series}": dialect
+        for backend, engine in ENGINES.items()
+        for series, dialect in engine.series.items()
+    }
 
 
 def settle(server: PrometheusServer, exporter: Families) -> None:

@@ -10,7 +10,7 @@ from pathlib import Path
 import pyarrow as pa
 import pytest
 from sluice_components.errors import SourceError
-from sluice_components.ingest.kinds.delta_vectors import read_deleted
+from sluice_components.ingest.delta_vectors import read_deleted
 from sluice_components.ingest.open_source import open_source
 from sluice_components.ingest.reader import read_source
 from sluice_components.ingest.stage import ingest_plain

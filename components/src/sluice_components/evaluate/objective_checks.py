@@ -47,6 +47,7 @@ from sluice_components.quantile import find_loss
 MIN_POSITIVES: Final = 5
 """On a hold-out with fewer, a useful model may flag no row by chance."""
 _ALLOW: Final = "; if this is intended, allow it with `objective: false` under `checks`"
+_WORSE_THAN_CONSTANT: Final = "WorseThanConstant"
 _IMPROVE: Final = (
     "try other features, another estimator or another `objective`, or allow it with"
     " `constant: false` under `checks`"
@@ -185,7 +186,8 @@ def check_beats_constant(
     if is_rare:
         state, remedy = CheckState.WARNING, "hold out more rows of the rare class"
     reason = f"the model is worse than a constant on its objective: {defeat}; {remedy}"
-    return CheckResult(name="constant", state=state, reason=reason)
+    code = "" if is_rare else _WORSE_THAN_CONSTANT
+    return CheckResult(name="constant", state=state, reason=reason, code=code)
 
 
 def excuse_refit(check: CheckResult, history: History | None, objective: Objective) -> CheckResult:
@@ -195,7 +197,7 @@ def excuse_refit(check: CheckResult, history: History | None, objective: Objecti
     it would block every refit until that week has left the hold-out.
     """
     is_measured = not (objective.custom_loss or objective.weight or objective.costs)
-    if not (history and is_measured and check.reason.endswith(_IMPROVE)) or history.proof.cause:
+    if not (history and is_measured and check.code == _WORSE_THAN_CONSTANT) or history.proof.cause:
         return check
     wins = [(one.loss or 0.0) < (one.naive_loss or 0.0) for one in history.origins]
     if not wins[-1] or sum(wins) < _REFIT_WINS * len(wins):

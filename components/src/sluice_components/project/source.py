@@ -1,9 +1,10 @@
 """The `source` section: where a table is, and which kind of source reads it."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from enum import StrEnum
+from pathlib import Path
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import Field, StrictInt, field_validator, model_validator
@@ -24,6 +25,12 @@ _SECRET_PROPERTY: Final = re.compile(
 _SECRET_HEADER: Final = re.compile(r"auth|key|token|secret|cookie|password", re.IGNORECASE)
 
 
+def _find_other_kinds(named: Container[str]) -> dict[str, str]:
+    """List the readers without importing them, because their libraries are slow or optional."""
+    files = sorted((Path(__file__).parents[1] / "ingest" / "kinds").glob("[a-z]*.py"))
+    return {one.stem.upper(): one.stem for one in files if one.stem.upper() not in named}
+
+
 class SourceKind(StrEnum):
     """The kind of a source. The module of the same name in `ingest/kinds` reads it."""
 
@@ -34,6 +41,8 @@ class SourceKind(StrEnum):
     ICEBERG = "iceberg"
     DVC = "dvc"
     KAFKA = "kafka"
+    # Only the kinds that other code refers to need a line above.
+    vars().update(_find_other_kinds(vars()))
 
     @property
     def has_versions(self) -> bool:
@@ -54,7 +63,7 @@ class SourceKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Variant:
-    keys: tuple[str, ...]
+    keys: tuple[str, ...] = ("format", "encoding", "separator", "skip", "header", "sheet")
     """The kind's keys, in addition to those that all kinds accept."""
     path: str = ""
     """A pattern of the paths that imply the kind."""
@@ -62,11 +71,11 @@ class _Variant:
     """The table format that implies the kind, as `ingest/table_log.py` names it."""
 
 
-_LAYOUT: Final = ("format", "encoding", "separator", "skip", "header", "sheet")
+_LAYOUT: Final = _Variant().keys
 _BOUNDS: Final = ("since", "until", "offsets")
 _TOPIC_KEYS: Final = (*_BOUNDS, "avro_schema", "max_record", "bad_records", "changes")
-_VARIANTS: Final = {
-    SourceKind.FILES: _Variant(keys=_LAYOUT, path="^sample://"),
+_VARIANTS: Final = dict.fromkeys(SourceKind, _Variant()) | {
+    SourceKind.FILES: _Variant(path="^sample://"),
     SourceKind.DATABASE: _Variant(keys=("query",)),
     SourceKind.HTTP: _Variant(keys=("http_headers", "rows", "pages", *_LAYOUT), path="^https?://"),
     SourceKind.DELTA: _Variant(keys=("version",), log="Delta Lake"),

@@ -32,12 +32,10 @@ from sluice_operator.backend.kubernetes.engine import KubernetesEngine
 from sluice_operator.backend.kubernetes.routes import LoadedRoutes, require_listed
 from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
 from sluice_operator.backend.seldon.engine import RouterReport, SeldonClients, SeldonEngine
-from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
-from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
-from sluice_operator.backend.seldon.version import VERSIONS
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
 from sluice_operator.controller.backend_move import BackendPair, find_running, needs_relay
 from sluice_operator.controller.clock import SteadyClock
+from sluice_operator.controller.engines import ENGINES
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.log_engine import LogEngines
 from sluice_operator.controller.manager import Operator
@@ -55,9 +53,6 @@ from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import (
     RUNTIME,
-    SELDON_V1,
-    SELDON_V2,
-    SELDON_V2_OWN_SERVERS,
     MetricNames,
 )
 from sluice_operator.evidence.prometheus.packages import PackageAwareEngine, read_digests
@@ -79,14 +74,6 @@ NO_PROMETHEUS = UnknownInterface(
 
 SERVED = ("http://", "https://")
 """URL schemes of a ledger that other machines can reach, unlike a ledger file."""
-SERIES: Mapping[tuple[BackendType, str], MetricNames] = {
-    (BackendType.SELDON_V2, "Seldon"): SELDON_V2,
-    (BackendType.SELDON_V2, "OwnServers"): SELDON_V2_OWN_SERVERS,
-    (BackendType.SELDON_V2, "Runtime"): RUNTIME,
-    (BackendType.SELDON_V1, ""): SELDON_V1,
-    (BackendType.KUBERNETES, ""): RUNTIME,
-}
-"""The metric names to query, by backend and, where it applies, `SLUICE_PROMETHEUS_SERIES`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -223,7 +210,9 @@ class SharedClients:
             resolve=resolve,
             clock=self.clock,
         )
-        return SeldonEngine(target, VERSIONS[version], clients)
+        seldon = ENGINES[version].seldon
+        assert seldon is not None
+        return SeldonEngine(target, seldon, clients)
 
     def _open_counters(
         self, body: Object, spec: Spec, backend: BackendType
@@ -260,7 +249,8 @@ class SharedClients:
         if spec.stream is not None and spec.stream.input is not None:
             # Seldon's agents count micro-batches, and have no series before a first request
             return RUNTIME
-        return SERIES[backend, self.series if backend is BackendType.SELDON_V2 else ""]
+        series = ENGINES[backend].series
+        return series.get("") or series[self.series]
 
 
 class ClientFactory:
@@ -368,8 +358,9 @@ def dependencies_factory(
             cluster=cluster,
             store=store,
             reports={
-                BackendType.SELDON_V2: EnvoyRoutes(settings.envoy_admin_urls),
-                BackendType.SELDON_V1: VirtualServiceRoutes(store),
+                backend: engine.open_report(settings, store)
+                for backend, engine in ENGINES.items()
+                if engine.open_report
             },
             resolve=ModelUriResolver().resolve,
             prometheus=None,

@@ -1,1 +1,1 @@
-"""The kinds of source. Each `SourceKind` has a module of its name with a `list_table` function."""
+"""The kinds of source. Each module here is the `SourceKind` of its name, and has `list_table`."""

@@ -20,7 +20,7 @@ from pyarrow.fs import FileType
 from sluice_base.masking import hide_passwords
 
 from sluice_components.errors import SourceError
-from sluice_components.ingest.kinds.delta_vectors import read_deleted
+from sluice_components.ingest.delta_vectors import read_deleted
 from sluice_components.ingest.listing import LakeTable, Listing, LogEntry, normalize_address
 from sluice_components.ingest.stores import S3Store, Store, find_store
 from sluice_components.object_store import read_store_settings

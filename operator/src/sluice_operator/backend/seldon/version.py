@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 
-from sluice_core.api.backends import BackendType
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.resources import Kind, Object
 
@@ -74,6 +73,3 @@ V1 = SeldonVersion(
     requested_routes=v1.requested_routes,
     uris=v1.uris,
 )
-
-
-VERSIONS = {BackendType.SELDON_V2: V2, BackendType.SELDON_V1: V1}

@@ -7,26 +7,19 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 
 from sluice_base.text import Text
-from sluice_core.api.v1alpha1 import BackendType, Comparison, Metric, ModelDeployment
+from sluice_core.api.v1alpha1 import Comparison, Metric, ModelDeployment
 from sluice_core.errors import SpecError
 from sluice_core.types import Arm, GateQuery
+from sluice_operator.controller.engines import ENGINES
 from sluice_operator.controller.settings import prometheus_settings
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.metric_names import (
-    RUNTIME,
-    SELDON_V1,
-    SELDON_V2,
     MetricNames,
 )
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 
 PERIODS = (timedelta(days=1), timedelta(hours=6), timedelta(hours=1))
 """The lookback periods. Shorter ones are tried if Prometheus has less history."""
-_DIALECTS = {
-    BackendType.SELDON_V2: (SELDON_V2, RUNTIME),
-    BackendType.SELDON_V1: (SELDON_V1,),
-    BackendType.KUBERNETES: (RUNTIME,),
-}
 _MAX_WINDOWS = 40
 """An upper bound on the windows in a day, at six hours per window."""
 
@@ -90,7 +83,8 @@ def _list_periods(
     prometheus: PrometheusCache, deployment: ModelDeployment, revision: str
 ) -> Iterator[tuple[_Period, Sequence[str]]]:
     """Yield each combination of metric names and period, with the revisions found for it."""
-    for dialect in _DIALECTS[deployment.spec.backend.type]:
+    series = ENGINES[deployment.spec.backend.type].series
+    for dialect in (names for choice, names in series.items() if choice != "OwnServers"):
         names = (revision,) if revision else _list_revisions(prometheus, dialect, deployment)
         for span in PERIODS if names else ():
             yield _Period(prometheus=prometheus, dialect=dialect, span=span), names
