@@ -138,8 +138,12 @@ def test_a_served_prediction_is_read_once_it_and_its_label_have_arrived(ledger):
     first = ledger.read_labelled("churn", STABLE, 0)
     ledger.append_labels([truth("late"), truth("early", "0")])
     second = ledger.read_labelled("churn", STABLE, first.cursor)
-    assert first.answers == (LabelledAnswer(prediction="1", confidence=None, label="0", at=1000.0),)
-    assert second.answers == (LabelledAnswer(prediction="1", confidence=0.9, label="1", at=5.5),)
+    assert first.answers == (
+        LabelledAnswer(prediction="1", confidence=None, label="0", at=1000.0, key=("r", 0)),
+    )
+    assert second.answers == (
+        LabelledAnswer(prediction="1", confidence=0.9, label="1", at=5.5, key=("r", 0)),
+    )
     assert read_labels(ledger, by=CANDIDATE) == []
 
 

@@ -127,7 +127,9 @@ class Watch:
             self.state = update_performance(self.state, self.reference, self.spec, summary, ())
         columns = (said.predicted, np.full(said.rows, None) if sure is None else sure, said.truth)
         return [
-            LabelledAnswer(prediction=str(answer), confidence=confidence, label=str(truth), at=at)
+            LabelledAnswer(
+                prediction=str(answer), confidence=confidence, label=str(truth), at=at, key=("r", 0)
+            )
             for answer, confidence, truth, at in zip(
                 *(one.tolist() for one in (*columns, times)), strict=True
             )

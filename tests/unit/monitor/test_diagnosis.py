@@ -149,7 +149,9 @@ def test_few_rows_of_a_harder_mix_are_not_called_changed_outcomes():
             reference=reference,
             holdout=reference.performance,
             answers=[
-                LabelledAnswer(prediction=str(one), confidence=sure, label=label, at=1)
+                LabelledAnswer(
+                    prediction=str(one), confidence=sure, label=label, at=1, key=("r", 0)
+                )
                 for one, sure, label in rows
             ],
             columns=[ColumnStatus(name="city")],

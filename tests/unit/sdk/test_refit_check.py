@@ -305,7 +305,7 @@ def test_a_ledger_that_fails_after_its_first_page_gives_no_labels_at_all():
     def read_labelled(deployment, revision, cursor):
         if cursor:
             raise StoreError("down")
-        answer = LabelledAnswer(prediction="1", confidence=None, label="1", at=0)
+        answer = LabelledAnswer(prediction="1", confidence=None, label="1", at=0, key=("r", 0))
         return LabelledPage(answers=(answer,), cursor=1, has_more=True)
 
     assert read_served(SimpleNamespace(read_labelled=read_labelled), "churn", ["v1"]).empty

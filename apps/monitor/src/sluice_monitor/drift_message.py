@@ -3,6 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from sluice_base.text import join_names
 from sluice_core.api.modelmonitor import ColumnStatus
 from sluice_package.bins import MISSING
 from sluice_package.shares import NEW_CATEGORIES
@@ -40,5 +41,4 @@ def format_refusals(change: Change, columns: Mapping[str, int], terms: Terms) ->
 
 def format_names(names: Sequence[str]) -> str:
     """List the first few names, and count the rest."""
-    more = f" and {len(names) - MAX_NAMES} more" if names[MAX_NAMES:] else ""
-    return ", ".join(names[:MAX_NAMES]) + more
+    return join_names(names, MAX_NAMES)

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple
 
 import pandas as pd
-from sluice_base.text import Text
+from sluice_base.text import Text, join_names
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.giveaways import is_related
@@ -84,8 +84,7 @@ def remove_unknown(
     ]
     features = tuple(one for one in proposal.features if one.origin not in left)
     if left:
-        more = f" and {len(left) - _SHOWN} more" if len(left) > _SHOWN else ""
-        names = ", ".join(name or "the row count" for name in left[:_SHOWN]) + more
+        names = join_names([name or "the row count" for name in left], _SHOWN)
         warnings.append(
             f"{table.source.title}: left out {names}, because "
             + risk.reason

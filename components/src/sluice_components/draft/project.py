@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
-from sluice_base.text import Text
+from sluice_base.text import Text, join_names
 from sluice_core.text import format_count
 from sluice_package.objective import find_rare_class
 from sluice_package.schema import ColumnType
@@ -368,8 +368,7 @@ def _tell_columns(roles: Sequence[Role], *, learns_time: bool) -> Iterator[str]:
     for use, what in _FEATURES.items():
         names = [role.column.name for role in roles if role.use is use]
         if names:
-            more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
-            yield f"{what}: {', '.join(names[:_SHOWN])}{more}"
+            yield f"{what}: {join_names(names, _SHOWN)}"
     features = {role.column.name for role in roles if role.use in _FEATURES}
     for role in roles:
         if role.use is Use.PERSONAL and role.column.name in features:

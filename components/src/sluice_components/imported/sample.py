@@ -11,7 +11,7 @@ import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_base.labels import SAVED_FALSE, SAVED_TRUE
-from sluice_base.text import Option, Text
+from sluice_base.text import Option, Text, join_names
 from sluice_package.imported.description import Input
 from sluice_package.imported.model import convert_column
 from sluice_package.schema import Column, ColumnType
@@ -525,5 +525,4 @@ def find_kind(values: "pd.Series[Any]") -> ColumnType | None:
 
 def format_names(names: Sequence[object]) -> str:
     """Format a list of names for a message, truncating a long list."""
-    more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
-    return ", ".join(map(str, names[:_SHOWN])) + more
+    return join_names(names, _SHOWN)

@@ -3,6 +3,7 @@
 from datetime import timedelta
 from enum import StrEnum
 from functools import partial
+from operator import not_
 from typing import Annotated, Any, Final, Self
 
 from pydantic import (
@@ -20,7 +21,6 @@ from sluice_components.project.field_types import (
     ColumnName,
     Duration,
     Section,
-    is_unset,
 )
 from sluice_components.project.metrics import (
     AnyMetric,
@@ -118,7 +118,7 @@ class Champion(Section):
     """A metric to compare. By default, the gates of a drafted rollout policy judge the hold-out."""
     margin: float = Field(default=0.0, ge=0)
     """How much worse the new model may be. Without `metric`, the default is that of the gate."""
-    relative: bool = Field(default=False, exclude_if=is_unset)
+    relative: bool = Field(default=False, exclude_if=not_)
     """Whether `margin` is a fraction of the champion's value, so that 0.02 means 2%."""
     reject: Rejection = Field(default=Rejection.UNPROVEN, exclude_if=_is_strict)
     """When to reject the new model.
@@ -128,7 +128,7 @@ class Champion(Section):
     """
     confidence: float = Field(default=0.95, gt=0.5, lt=1)
     """Confidence level of the paired interval."""
-    group: ColumnName | None = Field(default=None, exclude_if=is_unset)
+    group: ColumnName | None = Field(default=None, exclude_if=not_)
     """The column that is equal for dependent rows, such as a customer. Backtests use it too.
 
     Defaults to the columns of a grouped split, or else to `subject` or `entity`. Training drops
@@ -171,7 +171,7 @@ class BaselineCheck(Section):
 
     metric: AnyMetric
     """The metric to compare."""
-    column: ColumnName | None = Field(default=None, exclude_if=is_unset)
+    column: ColumnName | None = Field(default=None, exclude_if=not_)
     """A numeric column with the baseline's predictions, such as last week's value.
 
     A row in which it is missing counts as a tie.
@@ -260,5 +260,5 @@ class Checks(Section):
     """Limit the gaps between the groups of `protected` columns."""
     leakage: LeakageCheck | None = None
     """Reject a model whose features leak the target."""
-    own: tuple[OwnCode, ...] = Field(default=(), exclude_if=is_unset)
+    own: tuple[OwnCode, ...] = Field(default=(), exclude_if=not_)
     """Your own functions, which get the hold-out with its predictions and can reject the model."""

@@ -2,6 +2,7 @@
 
 import re
 from datetime import timedelta
+from operator import not_
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
@@ -27,7 +28,6 @@ from sluice_components.project.field_types import (
     Duration,
     Moment,
     Section,
-    is_unset,
 )
 from sluice_components.project.own_code import OwnStep
 from sluice_components.project.quality import MAX_QUARANTINED, Quality, TableRules
@@ -153,9 +153,9 @@ class Project(Section):
     """The main table. Each row is one example."""
     joins: tuple[Join, ...] = ()
     """Tables that add columns to the main table, joined in this order."""
-    views: tuple[View, ...] = Field(default=(), exclude_if=is_unset)
+    views: tuple[View, ...] = Field(default=(), exclude_if=not_)
     """Feature views: latest values and window aggregates from other tables, point in time."""
-    steps: tuple[OwnStep, ...] = Field(default=(), exclude_if=is_unset)
+    steps: tuple[OwnStep, ...] = Field(default=(), exclude_if=not_)
     """Your own functions that take a table and return a table, run in this order."""
     columns: tuple[Column, ...] = Field(alias="schema", min_length=1)
     """The data contract: the columns to keep and the constraints on their values."""
@@ -171,9 +171,9 @@ class Project(Section):
     """Columns that identify a row, for display and lineage."""
     subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
     """The personal column that identifies a person. Training leaves out erased subjects."""
-    mask: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    mask: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """Personal columns whose values are replaced with a constant before anything is stored."""
-    pseudonymize: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    pseudonymize: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """Personal columns whose values are replaced with pseudonyms, using `SLUICE_PSEUDONYM_KEY`."""
     time: ColumnName | None = None
     """The timestamp column. Required for a temporal split and for `window`."""
@@ -193,7 +193,7 @@ class Project(Section):
     """The estimator to train."""
     tune: Tune | None = None
     """Hyperparameter search for a better estimator. Disabled if omitted."""
-    refit: bool = Field(default=False, exclude_if=is_unset)
+    refit: bool = Field(default=False, exclude_if=not_)
     """Fit the model again on all rows, including the hold-out, and register that fit.
 
     The reported metrics are those of the evaluated fit. The rows in `reserve` stay unused.

@@ -3,6 +3,7 @@
 import json
 import re
 from enum import StrEnum
+from operator import not_
 from typing import Annotated, Any, Self
 
 from pydantic import (
@@ -22,7 +23,6 @@ from sluice_components.project.field_types import (
     AS_PARAMETER,
     ColumnName,
     Section,
-    is_unset,
 )
 from sluice_components.project.metrics import AnyMetric
 from sluice_components.project.own_code import OwnCode
@@ -50,7 +50,7 @@ class Estimator(Section):
     """A classifier or regressor with the scikit-learn interface, or your own training function."""
 
     class_: Annotated[str, AfterValidator(_require_class_name)] = Field(
-        default="", alias="class", exclude_if=is_unset
+        default="", alias="class", exclude_if=not_
     )
     """Fully qualified name of a class from any installed library.
 
@@ -70,9 +70,7 @@ class Estimator(Section):
     """With `function`: the column with the weight of each training row."""
     groups: ColumnName | None = Field(default=None, exclude_if=_is_none)
     """With `function`: the column with the groups for a splitter such as `GroupKFold`."""
-    dtypes: dict[ColumnName, str | tuple[Any, ...]] = Field(
-        default_factory=dict, exclude_if=lambda value: not value
-    )
+    dtypes: dict[ColumnName, str | tuple[Any, ...]] = Field(default_factory=dict, exclude_if=not_)
     """With `function`: the pandas type of a feature, such as `category` or `float32`.
 
     A list stands for ordered categories, and `str[No/Yes]` for the words of a Boolean column.
@@ -163,7 +161,7 @@ class Tune(Section):
 
     method: SearchMethod = SearchMethod.BAYESIAN
     """`bayesian` learns from earlier trials, `random` samples, `grid` tries all combinations."""
-    estimators: tuple[Candidate, ...] = Field(default=(), min_length=1, exclude_if=is_unset)
+    estimators: tuple[Candidate, ...] = Field(default=(), min_length=1, exclude_if=not_)
     """Estimators to try in addition to `estimator`.
 
     Defaults to gradient boosting and a linear model, each with ranges for its main parameters.

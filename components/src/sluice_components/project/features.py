@@ -3,6 +3,7 @@
 import re
 from collections.abc import Container
 from enum import StrEnum
+from operator import not_
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
@@ -16,7 +17,6 @@ from sluice_base.errors import InvalidValueError
 from sluice_components.project.field_types import (
     ColumnName,
     Section,
-    is_unset,
 )
 
 
@@ -91,7 +91,7 @@ class Features(Section):
     """Columns used as numbers: integer, float or boolean."""
     categorical: tuple[ColumnName, ...] = ()
     """Columns used as categories: string, integer or boolean."""
-    dates: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    dates: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """Timestamps, encoded as a day count, year, month, day of the week and, if present, hour."""
     calendar: Literal["full", "cyclic", "auto"] = Field(
         default="full", exclude_if=lambda value: value == "full"
@@ -100,14 +100,14 @@ class Features(Section):
 
     With `auto`, the final fit of `refit` uses the encoding that did better in past periods.
     """
-    lags: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    lags: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """For a forecast: the `numeric` features that are earlier values of the target, or their means.
 
     The estimator learns the change from their weighted sum, relative to their mean size.
     Prediction intervals then grow with the prediction, and `dates` have no day count or year.
     They have a month only if the rows span over a year.
     """
-    text: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    text: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """Free-text columns, encoded by word frequency (TF-IDF)."""
     words: int = Field(default=DEFAULT_WORDS, ge=1, exclude_if=_is_usual_number)
     """Vocabulary size of each text column. The most frequent words are kept."""
@@ -131,7 +131,7 @@ class Features(Section):
     One of `standard` (mean and standard deviation), `minmax` (0 to 1), `robust` (median and
     quartiles) or `none`.
     """
-    select: bool = Field(default=False, exclude_if=is_unset)
+    select: bool = Field(default=False, exclude_if=not_)
     """Enables feature selection, which drops uninformative columns based on the training rows."""
 
     @model_validator(mode="after")

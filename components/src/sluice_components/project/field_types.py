@@ -1,7 +1,6 @@
 """Field types of the project file: durations, timestamps and names."""
 
 import re
-from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any
 
@@ -43,11 +42,6 @@ class Section(BaseModel):
         use_attribute_docstrings=True,
         allow_inf_nan=False,
     )
-
-
-def is_unset(value: Sequence[object] | bool) -> bool:
-    """Return whether a field has no value, so that a serialized section can omit it."""
-    return not value
 
 
 def parse_duration(value: Any) -> Any:

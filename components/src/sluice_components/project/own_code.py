@@ -6,14 +6,14 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 from functools import reduce
-from operator import getitem
+from operator import getitem, not_
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import AfterValidator, ConfigDict, Field, field_validator, model_validator
 from sluice_base.errors import InvalidValueError
 
 from sluice_components.problem import KeyPath
-from sluice_components.project.field_types import ColumnName, Duration, Section, is_unset
+from sluice_components.project.field_types import ColumnName, Duration, Section
 
 _LONGEST_NAME: Final = 30
 """A Pod's name has 63 characters for the project, the task and a suffix."""
@@ -39,12 +39,12 @@ class OwnCode(Section):
     timeout: Duration = Field(default="1h", validate_default=True, gt=timedelta(0))
     """Time limit for the function."""
     libraries: tuple[Annotated[str, AfterValidator(_require_pin)], ...] = Field(
-        default=(), exclude_if=is_unset
+        default=(), exclude_if=not_
     )
     """Exact versions that it needs, such as `holidays==0.85`. Others are those of Sluice."""
-    files: dict[str, str] = Field(default_factory=dict, exclude_if=is_unset)
+    files: dict[str, str] = Field(default_factory=dict, exclude_if=not_)
     """Its module and the team's modules that it imports, read when the project file is loaded."""
-    digest: str = Field(default="", exclude_if=is_unset)
+    digest: str = Field(default="", exclude_if=not_)
     """Digest of the code that it can reach, computed when the project file is loaded."""
 
     @model_validator(mode="before")
@@ -139,7 +139,7 @@ class OwnStep(OwnCode):
 
     after: Literal["ingest", "split", "evaluate"] = "ingest"
     """Which table it gets: all rows, the training rows, or the hold-out with its predictions."""
-    computes: tuple[ColumnName, ...] = Field(default=(), exclude_if=is_unset)
+    computes: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """The columns of `schema` that it adds, and the source lacks. Only after `ingest`.
 
     Steps do not run in serving, so clients must send those that are features.

@@ -1,5 +1,6 @@
 """The section of the project file that selects the hold-out."""
 
+from operator import not_
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
@@ -16,7 +17,6 @@ from sluice_components.project.field_types import (
     Moment,
     Section,
     Share,
-    is_unset,
 )
 
 
@@ -65,7 +65,7 @@ class StratifiedSplit(Section):
     """Sample at random with the project's seed."""
     holdout: Share
     """Fraction of rows to hold out."""
-    portable: bool = Field(default=False, exclude_if=is_unset)
+    portable: bool = Field(default=False, exclude_if=not_)
     """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
@@ -76,7 +76,7 @@ class RandomSplit(Section):
     """Sample at random with the project's seed."""
     holdout: Share
     """Fraction of rows to hold out."""
-    portable: bool = Field(default=False, exclude_if=is_unset)
+    portable: bool = Field(default=False, exclude_if=not_)
     """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 
@@ -92,7 +92,7 @@ class GroupedSplit(Section):
     """
     holdout: Share
     """Fraction of groups to hold out."""
-    portable: bool = Field(default=False, exclude_if=is_unset)
+    portable: bool = Field(default=False, exclude_if=not_)
     """Hold out the same rows in memory as on DuckDB or Spark, and therefore on every machine."""
 
 

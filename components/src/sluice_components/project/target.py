@@ -3,6 +3,7 @@
 import math
 from collections.abc import Iterable
 from enum import StrEnum
+from operator import not_
 from typing import Annotated, Any, Final, Literal, Self
 
 from pydantic import (
@@ -157,18 +158,18 @@ class StatedObjective(Section):
     """`detect` a rare class, `classify`, `score` with a probability, or estimate an `amount`."""
     costs: ErrorCosts | None = None
     """The costs of errors (two classes only). `target.threshold: auto` minimizes them."""
-    quantile: float | None = Field(default=None, gt=0, lt=1, exclude_if=lambda value: not value)
+    quantile: float | None = Field(default=None, gt=0, lt=1, exclude_if=not_)
     """For `amount`: the quantile that is forecast, such as 0.9. Defaults to the estimator's."""
-    capacity: float | None = Field(default=None, gt=0, lt=1, exclude_if=lambda value: not value)
+    capacity: float | None = Field(default=None, gt=0, lt=1, exclude_if=not_)
     """For `detect` and `score`: the share of top-scoring rows that you act on, such as 0.01."""
-    weight: ColumnName | None = Field(default=None, exclude_if=lambda value: not value)
+    weight: ColumnName | None = Field(default=None, exclude_if=not_)
     """A numeric column by which comparisons weight each row. It does not affect the fit."""
     loss: Annotated[str | None, BeforeValidator(_require_loss)] = Field(
-        default=None, exclude_if=lambda value: not value
+        default=None, exclude_if=not_
     )
     """Your own loss of one row, such as `abs(prediction - label) > 0.1 * label`. Its mean is the
     metric `custom_loss`, which decides tuning, comparisons and rollouts."""
-    inferred: bool = Field(default=False, exclude_if=lambda value: not value)
+    inferred: bool = Field(default=False, exclude_if=not_)
     """Whether `sluice.train` chose the goal, so that it does not count as your declaration."""
 
     @model_validator(mode="after")

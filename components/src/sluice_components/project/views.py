@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import timedelta
+from operator import not_
 from typing import Annotated, Any, Final, Literal, Self, TypeAlias
 
 from pydantic import (
@@ -156,10 +157,6 @@ _Length = Annotated[Duration, AfterValidator(_require_length)]
 _Delay = Annotated[Duration, AfterValidator(lambda value: value and _require_length(value))]
 
 
-def _is_unset(value: object) -> bool:
-    return not value
-
-
 class Aggregate(Section):
     """A feature that summarizes the events of a key. Missing values are ignored."""
 
@@ -177,7 +174,7 @@ class Aggregate(Section):
     """The maximum of this column."""
     over: _Length | None = None
     """Length of the window before each row's time: `7d`. Defaults to all earlier events."""
-    where: Filters = Field(default_factory=dict, exclude_if=_is_unset)
+    where: Filters = Field(default_factory=dict, exclude_if=not_)
     """Conditions on the events of this feature: `{status: [paid, settled], amount: {above: 0}}`."""
 
     @model_validator(mode="after")
@@ -243,28 +240,28 @@ class View(Section):
 
     Events that have only a date require it. `0s` states that they are known when their day begins.
     """
-    allow_gaps: bool = Field(default=False, exclude_if=_is_unset)
+    allow_gaps: bool = Field(default=False, exclude_if=not_)
     """Whether to train although a compacted topic lacks records, because no row needs them."""
     subject: ColumnName | None = Field(default=None, exclude_if=lambda value: value is None)
     """The source's column with subjects. Defaults to one named like the project's."""
-    inclusive: bool = Field(default=False, exclude_if=_is_unset)
+    inclusive: bool = Field(default=False, exclude_if=not_)
     """Whether a row also sees the events that became known exactly at its time."""
-    where: Filters = Field(default_factory=dict, exclude_if=_is_unset)
+    where: Filters = Field(default_factory=dict, exclude_if=not_)
     """Conditions on the events of all features: `{test: false}`."""
-    latest: tuple[ColumnName, ...] = Field(default=(), exclude_if=_is_unset)
+    latest: tuple[ColumnName, ...] = Field(default=(), exclude_if=not_)
     """Columns whose value in the most recent event becomes a feature."""
-    rename: dict[ColumnName, ColumnName] = Field(default_factory=dict, exclude_if=_is_unset)
+    rename: dict[ColumnName, ColumnName] = Field(default_factory=dict, exclude_if=not_)
     """Feature names for the `latest` columns, as `old: new`."""
-    ties: Literal["last"] | None = Field(default=None, exclude_if=_is_unset)
+    ties: Literal["last"] | None = Field(default=None, exclude_if=not_)
     """With `last`, the last row or offset is the latest of the events that have the same time.
 
     By default, the event with the greatest values is.
     """
-    sequence: ColumnName | None = Field(default=None, exclude_if=_is_unset)
+    sequence: ColumnName | None = Field(default=None, exclude_if=not_)
     """A column that orders events with the same time, such as an increasing ID."""
     max_age: _Length | None = None
     """A `latest` value is missing if its event is older than this."""
-    aggregates: tuple[Aggregate, ...] = Field(default=(), exclude_if=_is_unset)
+    aggregates: tuple[Aggregate, ...] = Field(default=(), exclude_if=not_)
     """Features that summarize events."""
     tile: _Length | None = None
     """Rounds each window's start down to a multiple of this: `1h`. Defaults to exact windows."""
@@ -273,7 +270,7 @@ class View(Section):
 
     Defaults to the shortest window or `max_age`, but at least `2d`. Without either, it has none.
     """
-    types: dict[ColumnName, ColumnType] = Field(default_factory=dict, exclude_if=_is_unset)
+    types: dict[ColumnName, ColumnType] = Field(default_factory=dict, exclude_if=not_)
     """Types of source columns that their use does not imply: `{refunded: boolean}` for a mean."""
 
     @property

@@ -1,5 +1,7 @@
 """The settings of the reviews step, kept minimal so a new estimator still hits the cache."""
 
+from operator import not_
+
 from pydantic import Field
 from sluice_package.schema import Column
 
@@ -18,7 +20,7 @@ class ReviewPlan(Section):
     number: Column | None = None
     """The schema column of a regression target."""
     owner: tuple[str, ...] = ()
-    views: dict[str, str] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    views: dict[str, str] = Field(default_factory=dict, exclude_if=not_)
     """The digest of the view behind each feature that has one."""
 
 

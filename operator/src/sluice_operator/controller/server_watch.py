@@ -13,14 +13,14 @@ from sluice_base.backoff import compute_backoff
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import Kind
+from sluice_kube.resources import Kind, format_selector
 
 from sluice_operator.backend.kubernetes.routes import CACHED_KINDS
 from sluice_operator.backend.objects import SERVER_LABEL
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.monitor_states import WATCH_SECONDS
 
-SELECTOR = ",".join(f"{label}={value}" for label, value in SERVER_LABEL.items())
+SELECTOR = format_selector(SERVER_LABEL)
 
 _log = logging.getLogger(__name__)
 

@@ -34,6 +34,7 @@ from sluice_kube.resources import (
     VIRTUAL_SERVICE,
     Kind,
     Object,
+    format_selector,
 )
 from typing_extensions import override
 
@@ -46,7 +47,7 @@ OWN_KINDS = (
 MADE_KINDS = (SELDON_MODEL, SELDON_EXPERIMENT, SELDON_SERVER, SELDON_DEPLOYMENT)
 """The kinds that the operator writes. Except for Servers, only labelled objects are watched."""
 WATCHED_KINDS = (*OWN_KINDS, *MADE_KINDS, AUTOSCALER, STATEFUL_SET, VIRTUAL_SERVICE)
-SELECTOR = ",".join(f"{label}={value}" for label, value in MANAGED_BY.items())
+SELECTOR = format_selector(MANAGED_BY)
 
 WATCHER = "watcher for "
 """The name prefix of kopf's watcher tasks."""

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping
 from math import inf
 from typing import NamedTuple
 
+from sluice_base.text import join_names
 from sluice_core.api.compatibility import Compatibility
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Difference, ModelComparison
@@ -178,5 +179,4 @@ def _format_share(share: float | None) -> str:
 
 
 def _format_names(names: Collection[str]) -> str:
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return ", ".join(repr(name[:40]) for name in sorted(names)[:MAX_NAMES]) + more
+    return join_names([repr(name[:40]) for name in sorted(names)], MAX_NAMES)

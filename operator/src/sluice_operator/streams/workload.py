@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     MODEL_DEPLOYMENT,
     POD,
     Object,
+    format_selector,
     has_condition,
     name_of,
     namespace_of,
@@ -100,7 +101,7 @@ class ClusterStreams:
         known = self._applied.get(key)
         if known is None or known[0] != basis or self._clock() - known[1] >= SYNC_SECONDS:
             known = self._applied[key] = basis, self._clock(), self._apply(body, stream)
-        selector = ",".join(f"{label}={value}" for label, value in _build_selector(name).items())
+        selector = format_selector(_build_selector(name))
         pods = self._cluster.list(POD, namespace, selector=selector)
         return Replicas(
             running=tuple(filter(None, map(_find_replica, pods))),

@@ -94,6 +94,12 @@ def names_option(text: str) -> bool:
     return isinstance(text, Text) and any(isinstance(part, Option) for part in text.parts)
 
 
+def join_names(names: Sequence[object], most: int) -> str:
+    """List the first names and count the rest, as in "a, b and 3 more"."""
+    more = f" and {len(names) - most} more" if len(names) > most else ""
+    return ", ".join(map(str, names[:most])) + more
+
+
 def format_size(size: float, space: str = " ") -> str:
     """Format a number of bytes to three significant digits, such as `1.6 GiB`."""
     power = min(max(int(size).bit_length() - 1, 0) // 10, len(_SIZE_UNITS) - 1)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from sluice_base.text import join_names
 from sluice_core.message import Message
 from sluice_core.text import format_count, to_one_line
 from sluice_core.types import Verdict
@@ -197,5 +198,4 @@ def describe_gaps(test: GateHypotheses, evidence: Evidence, *, with_thin: bool =
 
 
 def _format_names(segments: Sequence[SegmentFinding]) -> str:
-    names, more = ", ".join(one.name for one in segments[:MAX_NAMED]), len(segments) - MAX_NAMED
-    return f"{names} and {more} more" if more > 0 else names
+    return join_names([one.name for one in segments], MAX_NAMED)

@@ -15,7 +15,7 @@ from websocket import WebSocket
 
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError, NotFoundError, UnavailableError
-from sluice_kube.resources import POD, Object, has_condition, name_of, namespace_of
+from sluice_kube.resources import POD, Object, format_selector, has_condition, name_of, namespace_of
 from sluice_kube.tunnel import Tunnel
 
 LOG = logging.getLogger(__name__)
@@ -107,7 +107,7 @@ class PortForward:
                 hint="specify the URL of the server behind it instead",
                 code="ServiceWithoutSelector",
             )
-        selector = ",".join(f"{key}={value}" for key, value in labels.items())
+        selector = format_selector(labels)
         return self._api.list(POD, namespace_of(self._service), selector=selector)
 
 

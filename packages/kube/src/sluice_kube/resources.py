@@ -124,6 +124,11 @@ def namespace_of(body: Object) -> str:
     return str(body["metadata"].get("namespace", ""))
 
 
+def format_selector(labels: Mapping[str, str]) -> str:
+    """Return the label selector that requires all of these labels."""
+    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
+
+
 def has_condition(body: Object, *types: str) -> bool:
     """Return whether a status condition of one of these types is true."""
     conditions = (body.get("status") or {}).get("conditions") or ()

@@ -144,8 +144,8 @@ class LabelledAnswer:
     """As in `Prediction`."""
     group: int = 0
     """The bucket of the row's subject or else of the request's user, from 1. 0 without either."""
-    key: tuple[str, int] = field(default=("", 0), compare=False)
-    """The request ID and the row, for `InputStore.find_inputs`. Older services omit them."""
+    key: tuple[str, int] = field(compare=False)
+    """The request ID and the row, for `InputStore.find_inputs`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

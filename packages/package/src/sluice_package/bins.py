@@ -6,6 +6,7 @@ Numeric bin edges fall between sketch buckets, so the counts of the training dat
 from collections import Counter
 from functools import lru_cache
 from itertools import pairwise
+from operator import not_
 from typing import Annotated, Final, Literal, NamedTuple, Self, TypeAlias
 from zlib import crc32
 
@@ -48,7 +49,7 @@ class NumberBins(BaseModel):
     """Inclusive lower edge of each bin, in ascending order."""
     counts: tuple[int, ...]
     """Training rows per bin. There are two more bins than edges."""
-    is_text: bool = Field(default=False, exclude_if=lambda value: not value)
+    is_text: bool = Field(default=False, exclude_if=not_)
     """Whether the values are texts, which are counted by their share of unfamiliar words."""
     words: frozenset[int] = Field(default=frozenset(), exclude=True)
     """The familiar words, needed only for counting."""

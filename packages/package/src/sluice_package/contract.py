@@ -1,5 +1,6 @@
 """The inputs and output of a packaged model: `sluice/schema.json`."""
 
+from operator import not_
 from typing import Any, Self
 
 from pydantic import BaseModel, ConfigDict, Field, FiniteFloat, model_validator
@@ -25,9 +26,9 @@ class PredictionInterval(BaseModel):
     """Distance from the prediction to each bound, in the unit of the target."""
     rows: int = Field(ge=1)
     """Number of rows used to calibrate the margin, with a model that was not trained on them."""
-    power: float = Field(default=0.0, ge=0, le=1, exclude_if=lambda value: not value)
+    power: float = Field(default=0.0, ge=0, le=1, exclude_if=not_)
     """The margin is multiplied by this power of the prediction's size."""
-    least: float = Field(default=0.0, ge=0, allow_inf_nan=False, exclude_if=lambda value: not value)
+    least: float = Field(default=0.0, ge=0, allow_inf_nan=False, exclude_if=not_)
     """A smaller prediction counts as having this size."""
 
     def find_margins(self, predictions: Array) -> Array:

@@ -8,6 +8,7 @@ predicted numbers.
 
 from collections.abc import Iterable, Mapping, Sequence
 from math import sqrt
+from operator import not_
 from typing import Any, Final, NamedTuple, Self, TypeAlias
 
 import numpy as np
@@ -147,11 +148,11 @@ class HoldoutPerformance(BaseModel):
     """For the same scores, the share of a row's variance that remains in the mean because the
     hold-out has only some of the groups.
     """
-    is_outdated: bool = Field(default=False, exclude_if=lambda value: not value)
+    is_outdated: bool = Field(default=False, exclude_if=not_)
     """Whether the model was refitted after a shift, so that `loss` overstates its usual error."""
-    measures: tuple[Measure, ...] = Field(default=(), exclude_if=lambda value: not value)
+    measures: tuple[Measure, ...] = Field(default=(), exclude_if=not_)
     """The baselines for every objective that the model can have. Older packages lack them."""
-    quantile: float | None = Field(default=None, exclude_if=lambda value: not value)
+    quantile: float | None = Field(default=None, exclude_if=not_)
     """The quantile whose pinball loss replaces the absolute error in all of these figures."""
 
     @property

@@ -4,6 +4,7 @@ Every measure is a ratio of two sums over some of the rows, so that one test fit
 """
 
 from enum import StrEnum
+from operator import not_
 from typing import Any, NamedTuple, Self
 
 import numpy as np
@@ -67,7 +68,7 @@ class Measure(BaseModel):
     """The variance of one row's numerator minus `value` times its denominator."""
     correlations: tuple[float, float] = (0, 0)
     """The correlations of that difference within hours and within days."""
-    quantile: float | None = Field(default=None, exclude_if=lambda value: not value)
+    quantile: float | None = Field(default=None, exclude_if=not_)
     """For `LOSS`: the quantile whose pinball loss replaces the absolute error."""
 
     @property

@@ -4,6 +4,7 @@ The process that runs the model stores it in the ledger, so the monitor needs no
 """
 
 from collections.abc import Mapping
+from operator import not_
 from typing import Final, Self
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -51,10 +52,10 @@ class Reference(BaseModel):
     objective: Objective | None = Field(default=None, exclude_if=lambda value: value is None)
     """None if an older server stored the reference."""
     segments: dict[str, dict[str, SegmentPerformance]] = Field(
-        default_factory=dict, exclude_if=lambda value: not value
+        default_factory=dict, exclude_if=not_
     )
     """Hold-out performance by column and segment."""
-    views: dict[str, str] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    views: dict[str, str] = Field(default_factory=dict, exclude_if=not_)
     """The digest of the view behind each input that is looked up."""
 
     @classmethod

@@ -2,6 +2,7 @@
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from operator import not_
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import numpy as np
@@ -47,7 +48,7 @@ class Summary(BaseModel):
     """Number of rows rejected because they violated the contract."""
     refused_columns: dict[str, int] = Field(default_factory=dict)
     """Number of rejected rows, by the contract column that caused the rejection."""
-    failures: dict[str, int] = Field(default_factory=dict, exclude_if=lambda value: not value)
+    failures: dict[str, int] = Field(default_factory=dict, exclude_if=not_)
     """A sample of the failed requests, by the condition that caused them. "" is any other cause."""
 
     def merge(self, other: "Summary") -> "Summary":

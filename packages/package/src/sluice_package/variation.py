@@ -4,6 +4,7 @@ Rows from the same hour are correlated, because they share conditions such as th
 time of day. A monitor that treated them as independent would report drift every hour.
 """
 
+from operator import not_
 from typing import Any, Final, TypeAlias
 
 import numpy as np
@@ -46,7 +47,7 @@ class Variation(BaseModel):
 
     A model is more confident about rows that it has learned, and that is not drift.
     """
-    texts: dict[str, TextBaseline] = Field(default_factory=dict, exclude_if=lambda one: not one)
+    texts: dict[str, TextBaseline] = Field(default_factory=dict, exclude_if=not_)
     """The baselines of free text. A reference has them as bins instead."""
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from sluice_components.step_failure import NOT_RETRIED
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import AlreadyExistsError, ClusterError, ForbiddenError, UnavailableError
-from sluice_kube.resources import POD, Object, name_of
+from sluice_kube.resources import POD, Object, format_selector, name_of
 
 from sluice_pipelines.pod.failure_log import POD_MARK
 from sluice_pipelines.pod.failure_reason import PodProblem, find_phase, find_problem, has_ended
@@ -65,7 +65,7 @@ class PodExecutor:
     def delete_leftovers(self) -> int:
         """Delete leftover Pods of this pipeline and workspace, and return their number."""
         labels = {key: self._config.labels[key] for key in (PIPELINE_LABEL, WORKSPACE_LABEL)}
-        selector = ",".join(f"{key}={value}" for key, value in labels.items())
+        selector = format_selector(labels)
         left = self._cluster.list(POD, self._namespace, selector=selector)
         for pod in left:
             self._cluster.force_delete(POD, self._namespace, name_of(pod))

@@ -7,6 +7,7 @@ RolloutRun. Times have microsecond precision so that a restart does not change a
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
+from operator import not_
 from typing import Annotated, Any, Literal
 
 from pydantic import AwareDatetime, BeforeValidator, Field
@@ -550,7 +551,7 @@ class NotificationStatus(StatusModel):
     """ID of the event, which is the same for every receiver and retry."""
     type: Word = ""
     """The event type, such as promoted, rolled_back or incident_opened."""
-    subject: Word = Field(default="", exclude_if=lambda name: not name)
+    subject: Word = Field(default="", exclude_if=not_)
     """The Incident or TrainingRun, for an event of the monitor."""
     time: Instant | None = None
     """Time of the decision."""
@@ -949,16 +950,16 @@ class ModelDeploymentStatus(StatusModel, RolloutState, json_schema_extra=_sort_f
     history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
     """Finished attempts, newest last."""
     explanations: tuple[ExplanationStatus, ...] = Field(
-        default=(), max_length=MAX_EXPLANATIONS, exclude_if=lambda found: not found
+        default=(), max_length=MAX_EXPLANATIONS, exclude_if=not_
     )
     """Why labels rolled back or paused the latest attempts, newest last."""
     registry: RegistryStatus | None = None
     """Registry models: the alias's version, and which outcomes were written back."""
     notifications: tuple[NotificationStatus, ...] = Field(default=(), max_length=MAX_NOTIFICATIONS)
     """Undelivered notifications, oldest first."""
-    last_monitor_event: Word = Field(default="", exclude_if=lambda name: not name)
+    last_monitor_event: Word = Field(default="", exclude_if=not_)
     """ID of the monitor's last event that was added to `notifications`."""
-    notified_stall: Instant | None = Field(default=None, exclude_if=lambda at: not at)
+    notified_stall: Instant | None = Field(default=None, exclude_if=not_)
     """When data stopped in the last stall that was added to `notifications`."""
     stream: StreamStatus | None = None
     """State and lag of the consumers of `spec.stream`."""

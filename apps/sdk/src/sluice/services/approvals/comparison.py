@@ -9,6 +9,7 @@ from heapq import nlargest
 from typing import Any, Final, NamedTuple
 
 from sluice_base.masking import hide_passwords
+from sluice_base.text import join_names
 from sluice_components.evaluation_report import Z95, Comparison, Slice, wilson_interval
 from sluice_components.project.metrics import Metric, RegressionMetric, ServingMetric
 from sluice_core.api.attestation import AttestationSpec, AttestationType
@@ -279,11 +280,8 @@ def _describe_change(new: Mapping[str, Any] | None, old: Mapping[str, Any] | Non
         changes.append("has other categories")
     else:
         for verb, names in (("adds", sorted(now - before)), ("removes", sorted(before - now))):
-            more = f" and {len(names) - _MAX_CATEGORIES} more" if names[_MAX_CATEGORIES:] else ""
-            listed = (
-                f"{'categories' if names[1:] else 'category'} {', '.join(names[:_MAX_CATEGORIES])}"
-            )
-            changes += [f"{verb} the {listed}{more}"] if names else []
+            noun = "categories" if names[1:] else "category"
+            changes += [f"{verb} the {noun} {join_names(names, _MAX_CATEGORIES)}"] if names else []
     return "; ".join(changes)
 
 

@@ -11,6 +11,7 @@ from sluice_kube.resources import (
     SELDON_MODEL,
     SELDON_SERVER,
     Kind,
+    format_selector,
 )
 from sluice_operator.backend.kubernetes.relays import (
     ALLOWED_ANNOTATION,
@@ -124,7 +125,7 @@ def _check_readiness(doctor: Doctor, kind: Kind, body: Body) -> None:
 def _check_managed_objects(doctor: Doctor, kind: Kind) -> None:
     """Record each stuck object that the operator created, or one OK result."""
     try:
-        found = doctor.list_watched(kind, ",".join(f"{k}={v}" for k, v in MANAGED_BY.items()))
+        found = doctor.list_watched(kind, format_selector(MANAGED_BY))
     except NotFoundError:
         return
     stuck = [(one, why) for one in found if (why := _find_stuck_reason(doctor, kind, one))]

@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from sluice_base.masking import hide_passwords
 from sluice_core.controller.settings import FILE
+from sluice_kube.resources import format_selector
 from sluice_operator.controller.settings import NAMESPACE
 
 from sluice.services.doctor.images import parse_image_tag
@@ -88,7 +89,7 @@ class Service:
 
     def _report_unready(self, it: Check, labels: Mapping[str, str]) -> None:
         """Diagnose a Service without endpoints. The release checks report broken Pods."""
-        doctor, selector = self.doctor, _format_selector(labels)
+        doctor, selector = self.doctor, format_selector(labels)
         step = doctor.commands.get("pods", selector, self.namespace)
         pods = doctor.list_known("v1/pods", selector, self.namespace)
         if pods and all(doctor.is_new(pod.created) for pod in pods):
@@ -179,7 +180,7 @@ def _check_enforcement(doctor: Doctor, service: str, namespace: str) -> None:
     found = doctor.get("v1/services", service, namespace)
     if not (labels := found and found.find("spec.selector")):
         return
-    pods = doctor.list_all("v1/pods", _format_selector(labels), namespace)
+    pods = doctor.list_all("v1/pods", format_selector(labels), namespace)
     policies = doctor.list_all("networking.k8s.io/v1/networkpolicies", "", namespace)
     servers = doctor.list_all("discovery.k8s.io/v1/endpointslices", _API_SERVERS, "default")
     addresses = {
@@ -208,10 +209,6 @@ def _admits_only_neighbours(policy: Body) -> bool:
     return not policy.find("spec.podSelector.matchExpressions") and all(
         one.keys() == {"podSelector"} for one in peers
     )
-
-
-def _format_selector(labels: Mapping[str, str]) -> str:
-    return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
 
 
 def check_kubeflow(doctor: Doctor) -> None:

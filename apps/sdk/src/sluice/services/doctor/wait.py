@@ -6,6 +6,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from sluice_base.text import join_names
+
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.images import find_unpulled, is_pull_hopeless
@@ -49,7 +51,8 @@ def wait_for_start(
         results = run_checks(doctor, _STARTUP)
         if final := _find_final_failures(doctor, results, is_first=not shown):
             return final
-        pending = _describe([one.object for one in results if _is_pending(one)])
+        names = dict.fromkeys(one.object for one in results if _is_pending(one))
+        pending = join_names(list(names), _SHOWN)
         if not pending:
             return ()
         if time.monotonic() >= deadline:
@@ -60,12 +63,6 @@ def wait_for_start(
             shown = pending
             on_change(f"waiting for {pending}")
         time.sleep(POLL_SECONDS)
-
-
-def _describe(objects: Sequence[str]) -> str:
-    names = list(dict.fromkeys(objects))
-    more = f" and {len(names) - _SHOWN} more" if len(names) > _SHOWN else ""
-    return ", ".join(names[:_SHOWN]) + more
 
 
 def _is_pending(result: CheckResult) -> bool:

@@ -7,7 +7,7 @@ from functools import cached_property
 from pathlib import Path
 
 from sluice_base.masking import hide_passwords
-from sluice_base.text import Text
+from sluice_base.text import Text, join_names
 from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
@@ -239,5 +239,4 @@ def _describe_unread(found: Inventory) -> Iterator[str]:
         if model.problem:
             by_problem.setdefault(model.problem, []).append(model.uri)
     for problem, uris in by_problem.items():
-        more = f" and {len(uris) - MAX_NAMED} more" if uris[MAX_NAMED:] else ""
-        yield f"{', '.join(uris[:MAX_NAMED])}{more}: {problem}"
+        yield f"{join_names(uris, MAX_NAMED)}: {problem}"

@@ -18,7 +18,7 @@ from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
-from sluice_base.text import Phrase, Text
+from sluice_base.text import Phrase, Text, join_names
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
@@ -218,9 +218,8 @@ def _read_text(file: TableFile, columns: Columns, encoding: str | None) -> Itera
         else:
             yield parser.parse(number, cells)
     if repeated:
-        lines = ", ".join(map(str, repeated[:_MAX_SHOWN]))
-        more = f" and {len(repeated) - _MAX_SHOWN} more" if len(repeated) > _MAX_SHOWN else ""
-        warn(f"{file.name}:{lines}{more}: skipped a repeat of the header line")
+        lines = join_names(repeated, _MAX_SHOWN)
+        warn(f"{file.name}:{lines}: skipped a repeat of the header line")
     # Many complete files also lack a last newline.
     if not text.endswith(("\n", "\r")) and time.time() - file.modified / 1e9 < _FRESH_SECONDS:
         last = text.count("\n") + 1

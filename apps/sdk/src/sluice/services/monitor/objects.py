@@ -5,6 +5,7 @@ from difflib import get_close_matches
 from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
+from sluice_base.text import join_names
 from sluice_core.errors import DamagedError
 from sluice_kube.resources import Kind, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -60,5 +61,4 @@ def suggest_names(name: str, known: Iterable[str]) -> str:
     names = {one.casefold(): one for one in sorted(known)}
     if near := get_close_matches(name.casefold(), names):
         return f"did you mean {' or '.join(names[one] for one in near)}?"
-    more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
-    return f"available: {', '.join([*names.values()][:MAX_NAMES]) or 'none'}{more}"
+    return f"available: {join_names([*names.values()], MAX_NAMES) or 'none'}"

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import Any, Final
 
+from sluice_base.text import join_names
 from sluice_kube.resources import Object
 from sluice_operator.controller.stored_messages import get_param, restore_message
 
@@ -32,6 +33,5 @@ def describe_preview(body: Object) -> str:
     testers, access = preview["testers"], spec.get("access")
     is_open = access is None or access.get("anonymous")
     how = f"the header `x-sluice-user: {testers[0]}`" if is_open else "a tester's token"
-    more = f" and {len(testers) - _MAX_NAMED} more" if testers[_MAX_NAMED:] else ""
-    names = ", ".join(testers[:_MAX_NAMED])
-    return f"To try it, send requests to the usual URL with {how}. Testers: {names}{more}."
+    names = join_names(testers, _MAX_NAMED)
+    return f"To try it, send requests to the usual URL with {how}. Testers: {names}."
