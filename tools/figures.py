@@ -86,13 +86,7 @@ SOURCES: Final[Mapping[str, tuple[str, Callable[[Document], Iterator[Row]]]]] = 
     "tools/bench/serving/recording.py": ("bench/recording.json", claims),
     "tools/bench/serving/peers.py": ("bench/peers.json", claims),
     "tools/bench/serving/relay.py": ("bench/relay.json", claims),
-    "tools/bench/judge/guardrail.py": ("bench/judge-guardrail.json", claims),
-    "tools/bench/judge/model_checks.py": ("bench/judge-model-checks.json", claims),
-    "tools/bench/judge/intervals.py": ("bench/judge-intervals.json", claims),
     "tools/bench/judge/paired.py": ("bench/judge-paired.json", claims),
-    "tools/bench/judge/feature_skew.py": ("bench/judge-feature-skew.json", claims),
-    "tools/bench/features/skew.py": ("bench/features-skew.json", claims),
-    "tools/bench/monitor/false_alarms.py": ("bench/monitor-false-alarms.json", claims),
     "tools/bench/monitor/power.py": ("bench/monitor-power.json", claims),
 }
 """For each command, its result file under `build/` and the function that reads it."""
