@@ -7,6 +7,7 @@ requires it gives the reason.
 import math
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
+from operator import not_
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -276,7 +277,7 @@ class Baseline(ReportModel):
     """A description of the constant, for reports."""
     metrics: dict[str, float]
     """The same metrics as the model's, where they are defined for a constant."""
-    column: str | None = Field(default=None, exclude_if=lambda value: value is None)
+    column: str | None = Field(default=None, exclude_if=_is_absent)
     """The column that predicts instead of a constant."""
 
 
@@ -360,7 +361,7 @@ class Refit(ReportModel):
     """The training rows of the fit that was evaluated."""
     mean_predictions: tuple[float, ...] = ()
     """That fit's mean prediction on the hold-out, or its mean probability of each class."""
-    has_reserve: bool = Field(default=False, exclude_if=lambda value: not value)
+    has_reserve: bool = Field(default=False, exclude_if=not_)
 
     def describe(self, days: int | None = None, *, may_be_sampled: bool = False) -> str:
         """Return a note that explains which fit the metrics describe."""
@@ -419,11 +420,11 @@ class Evaluation(ReportModel):
     """None if the evaluated model is the one that is packaged."""
     sample: RowSample | None = Field(default=None, exclude_if=_is_absent)
     """The rows of the evaluated fit. None if the table was split in memory."""
-    segments: tuple[SegmentColumn, ...] = Field(default=(), exclude_if=lambda value: not value)
+    segments: tuple[SegmentColumn, ...] = Field(default=(), exclude_if=not_)
     """The groups of `slices` and `protected`, in the form in which servers assign rows to them."""
     objective: Objective | None = Field(default=None, exclude_if=_is_absent)
     """What the model is for. A package stores it in a separate file."""
-    thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=lambda value: not value)
+    thresholds: tuple[ThresholdPoint, ...] = Field(default=(), exclude_if=not_)
     """The report's curve for a binary classifier with probabilities. A package omits it."""
     history: History | None = Field(default=None, exclude_if=_is_absent)
     """The validation at rolling origins. A package stores it in a separate file."""

@@ -229,7 +229,7 @@ def _try_comparison(
         views = OwnViews.select(opened.views, challenger.views, package.base)
         champion = replace(_load(opened), views=views)
         if obstacle := _find_obstacle(challenger, champion) or _compare_zones(opened, challenger):
-            return _not_comparable(f"{obstacle}, or remove `champion` from the project file")
+            return skip_comparison(f"{obstacle}, or remove `champion` from the project file")
         if views is not None:
             keys = (
                 challenger.dataset.read(views.columns) if challenger.dataset else challenger.frame
@@ -249,13 +249,13 @@ def _try_comparison(
             found = _apply_rejection(rule, judged)
         found = found.model_copy(update={"basis": basis})
     except PackageError as error:
-        return _not_comparable(f"the champion's package is unusable: {_advise(package, error)}")
+        return skip_comparison(f"the champion's package is unusable: {_advise(package, error)}")
     except StoreUnavailableError:
         raise
     except DataError as error:
-        return _not_comparable(f"the champion's views cannot be computed: {error.without_data}")
+        return skip_comparison(f"the champion's views cannot be computed: {error.without_data}")
     except (ValueError, TypeError, AttributeError, ImportError) as error:
-        return _not_comparable(f"the champion cannot predict this hold-out: {error}")
+        return skip_comparison(f"the champion cannot predict this hold-out: {error}")
     return _withdraw_unfounded(found, pair, is_imported=opened.is_imported)
 
 
@@ -281,7 +281,7 @@ def _judge_objective(
     try:
         found = judge_pair(read_objective(champion), pair, challenger.units, margin)
     except SpecError as error:
-        found = _not_comparable(error.problem)
+        found = skip_comparison(error.problem)
     classes = {class_text(name) for name in getattr(challenger.model, "classes_", ())}
     known = {*classes, *champion.contract.classes}
     if found.verdict != Verdict.HARM and (problem := _find_renamed(pair[1], known)):
@@ -548,7 +548,7 @@ def _compare(rule: Champion, champion: ChampionModel, pair: Pair, seed: int) -> 
     value, champion_value = (measure(rule.metric, predictions) for predictions in pair)
     interval = paired_interval(rule.metric, pair, rule.confidence, seed)
     if value is None or champion_value is None or interval is None:
-        return _not_comparable(f"{rule.metric} cannot be computed for both models on this hold-out")
+        return skip_comparison(f"{rule.metric} cannot be computed for both models on this hold-out")
     margin = rule.margin * abs(champion_value) if rule.relative else rule.margin
     standing = _judge(rule, interval, margin)
     reason = _format_interval(rule, interval, margin, standing)
@@ -599,5 +599,6 @@ def _format_interval(
     )
 
 
-def _not_comparable(reason: str) -> Comparison:
+def skip_comparison(reason: str) -> Comparison:
+    """Return the result of a comparison that was not possible."""
     return Comparison(standing=ChampionResult.NOT_COMPARABLE, reason=f"not comparable: {reason}")

@@ -11,8 +11,8 @@ from sluice_package.schema import Column, ColumnType
 from sluice_package.thread_warnings import ignore_warnings
 
 from sluice_components.errors import DataError
-from sluice_components.evaluate.champion import Challenger, compare_import
-from sluice_components.evaluation_report import ChampionResult, Comparison
+from sluice_components.evaluate.champion import Challenger, compare_import, skip_comparison
+from sluice_components.evaluation_report import Comparison
 from sluice_components.holdout_predictions import class_texts
 from sluice_components.imported.stage import Imported
 
@@ -42,11 +42,6 @@ def compare_on_sample(made: Imported, package: ModelPackage, champion: ModelPack
         return skip_comparison(f"the sample does not fit the champion: {error.without_data}")
     except Exception as error:  # noqa: BLE001 - each library has its own, which may quote values
         return skip_comparison(f"predicting the sample raised {type(error).__name__}")
-
-
-def skip_comparison(reason: str) -> Comparison:
-    """Return the result of a comparison that was not possible."""
-    return Comparison(standing=ChampionResult.NOT_COMPARABLE, reason=f"not comparable: {reason}")
 
 
 def list_warnings(found: Comparison) -> list[str]:

@@ -28,6 +28,7 @@ from sluice_judge.late_harm import add_late_gain
 from sluice_judge.sequential_test import EvidenceUpdate
 from sluice_judge.unbounded_mean import (
     MIN_EFFECTIVE_SIZE,
+    add_spreads,
     compute_effective_size,
     log_mixture,
 )
@@ -72,7 +73,10 @@ def _change(test: GateHypotheses, evidence: Evidence, window: Window) -> Evidenc
     products = evidence.products + window.products
     stable, candidate = window.worth
     more = (stable.total, candidate.total, float(candidate.count), 0.0)
-    spread, safe_spread = _sum(evidence.spread, more), _sum(evidence.safe_spread, more)
+    spread, safe_spread = (
+        add_spreads(evidence.spread, more),
+        add_spreads(evidence.safe_spread, more),
+    )
     log_harm = log_safe = 0.0
     if _has_enough_answers(test, worth):
         counts = to_counts(Window(gate="", worth=worth, products=products))
@@ -125,7 +129,3 @@ def _log_gain(gain: Gain, counts: tuple[float, ...], sums: Spread) -> float:
     stable, candidate, count, _ = sums
     gained = gain.stable * stable + gain.candidate * candidate + gain.constant * count
     return float(log_mixture(np.array([gained]), variance * count, count)[0])
-
-
-def _sum(one: Spread, other: Spread) -> Spread:
-    return (one[0] + other[0], one[1] + other[1], one[2] + other[2], one[3] + other[3])

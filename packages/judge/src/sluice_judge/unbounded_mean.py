@@ -92,7 +92,10 @@ class UnboundedMeanTest:
         assert window.worth
         worth = add_kpi_sums(evidence.worth, window.worth)
         more = _weighted_means(window.worth)
-        spread, safe_spread = _sum(evidence.spread, more), _sum(evidence.safe_spread, more)
+        spread, safe_spread = (
+            add_spreads(evidence.spread, more),
+            add_spreads(evidence.safe_spread, more),
+        )
         variance, of_harm = self._estimate_variances(test, worth)
         if self.less_is_better:
             harm = log_more(spread, of_harm, np.array([test.harm_ratio]))
@@ -179,7 +182,8 @@ def _weighted_means(worth: Worths) -> Spread:
     )
 
 
-def _sum(one: Spread, other: Spread) -> Spread:
+def add_spreads(one: Spread, other: Spread) -> Spread:
+    """Return the sums of two sets of values together."""
     return (one[0] + other[0], one[1] + other[1], one[2] + other[2], one[3] + other[3])
 
 

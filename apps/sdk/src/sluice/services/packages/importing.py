@@ -13,8 +13,9 @@ from typing import Any
 from pydantic import ValidationError
 from sluice_base.text import Option, Text
 from sluice_components.errors import ComponentError, ModelServerError
+from sluice_components.evaluate.champion import skip_comparison
 from sluice_components.evaluation_report import Comparison, format_value
-from sluice_components.imported.champion import compare_on_sample, list_warnings, skip_comparison
+from sluice_components.imported.champion import compare_on_sample, list_warnings
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import format_names
 from sluice_components.imported.stage import Imported, import_model
