@@ -80,10 +80,12 @@ class KpiEventIn(KpiEventRecord):
     """A KPI event submitted to the service."""
 
 
-class TargetsIn(BaseModel):
-    """The classes that revisions can predict, as declared by their model servers."""
-
+class _Request(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", use_attribute_docstrings=True)
+
+
+class TargetsIn(_Request):
+    """The classes that revisions can predict, as declared by their model servers."""
 
     records: Annotated[list[TargetRecord], Field(max_length=100)]
 
@@ -248,10 +250,8 @@ class ErasureListIn(BaseModel):
         return self
 
 
-class ActivityIn(BaseModel):
+class ActivityIn(_Request):
     """Pairs of deployment and revision."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     revisions: Annotated[list[tuple[Name, Name]], Field(max_length=MAX_RECORDS, fail_fast=True)]
 
@@ -282,20 +282,16 @@ class ServedOut(RootModel[WaitingPage]):
     """Served features that the monitor has not checked yet."""
 
 
-class CheckIn(BaseModel):
+class CheckIn(_Request):
     """The verdict on one row."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     sequence: Annotated[int, Field(ge=0, lt=2**63)]
     verdict: SkewVerdict
     culprit: EntityDigest | Literal[""] = ""
 
 
-class ChecksIn(BaseModel):
+class ChecksIn(_Request):
     """The verdicts on the served features of one revision."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     deployment: Name
     revision: Name
@@ -308,20 +304,16 @@ class ChecksOut(_Said):
     new: int
 
 
-class RecordingPolicyIn(BaseModel):
+class RecordingPolicyIn(_Request):
     """The values of `spec.recording`."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     sample_rate: Annotated[float, Field(gt=0, le=1)]
     max_bytes: Annotated[int, Field(ge=0, lt=2**63)]
     retention_seconds: Annotated[float, Field(gt=0, le=1e13)]
 
 
-class RecordingIn(BaseModel):
+class RecordingIn(_Request):
     """A deployment's policy, or null to stop recording."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     deployment: Name
     policy: RecordingPolicyIn | None
@@ -351,20 +343,16 @@ class InputsOut(_Said):
     new: int
 
 
-class DroppedIn(BaseModel):
+class DroppedIn(_Request):
     """Sampled rows that a writer could not submit."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     deployment: Name
     rows: Annotated[int, Field(gt=0, lt=2**40)]
     problem: Text
 
 
-class InputKeysIn(BaseModel):
+class InputKeysIn(_Request):
     """Pairs of request ID and row."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     deployment: Name
     keys: Annotated[list[tuple[Name, Row]], Field(max_length=MAX_FOUND_ROWS, fail_fast=True)]
@@ -382,10 +370,8 @@ class VersionOut(_Said):
     version: int | None
 
 
-class AuditEventIn(BaseModel):
+class AuditEventIn(_Request):
     """An event for the audit log. The service adds the arrival time and the token's name."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     id: str
     time: AwareDatetime
@@ -397,10 +383,8 @@ class AuditEventIn(BaseModel):
     data: dict[str, Any] = {}
 
 
-class AuditEventsIn(BaseModel):
+class AuditEventsIn(_Request):
     """Events that are accepted or rejected together."""
-
-    model_config = ConfigDict(frozen=True, extra="forbid")
 
     events: Annotated[list[AuditEventIn], Field(max_length=MAX_RECORDS, fail_fast=True)]
 

@@ -8,12 +8,11 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any
 
-from fastapi import Depends, FastAPI, Request
+from fastapi import FastAPI, Request
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse, PlainTextResponse, Response
 from starlette.exceptions import HTTPException
 from starlette.types import ASGIApp, Message, Receive, Send
-from typing_extensions import override
 
 from sluice_ledger import api_types
 from sluice_ledger.batch import BatchResult, RecordBatch
@@ -25,35 +24,23 @@ from sluice_ledger.server.erasure_routes import add_erasure_routes
 from sluice_ledger.server.errors import RETRY_SECONDS, HttpError
 from sluice_ledger.server.expiry_reporter import ExpiryReporter
 from sluice_ledger.server.handling import (
+    Application,
+    Named,
     Namespace,
     Service,
-    body_schemas,
     build_response,
-    describe_body,
-    parse_model,
     read_body,
-    require_scope,
 )
 from sluice_ledger.server.input_routes import add_input_routes
 from sluice_ledger.server.logs import LogIn, store_logs
 from sluice_ledger.server.metrics import TEXT, Metrics
-from sluice_ledger.server.monitoring_routes import Named, add_monitoring_routes
+from sluice_ledger.server.monitoring_routes import add_monitoring_routes
 from sluice_ledger.server.query_routes import add_query_routes
 from sluice_ledger.server.request_body import RECORD_TYPES, Batch, RecordType, parse_body
 
 _INLINE_BYTES = 128 << 10
 """Columns of this size are parsed in the event loop, because a thread costs about as much."""
 logger = logging.getLogger(__name__)
-
-
-class _Application(FastAPI):
-    """Adds the request bodies, which the routes parse themselves, to the OpenAPI document."""
-
-    @override
-    def openapi(self) -> dict[str, Any]:
-        document = super().openapi()
-        document["components"]["schemas"].update(body_schemas()[1]["$defs"])
-        return document
 
 
 def make_app(service: Service) -> FastAPI:
@@ -65,7 +52,8 @@ def make_app(service: Service) -> FastAPI:
         yield
         await asyncio.to_thread(service.close)
 
-    app = _Application(
+    app = Application(
+        service,
         title="Sluice ledger",
         openapi_url="/v1/openapi.json",
         docs_url=None,
@@ -74,31 +62,35 @@ def make_app(service: Service) -> FastAPI:
     )
     for record_type in RECORD_TYPES:
         _add_write_route(app, service, record_type)
-    reading = Depends(require_scope(service, Scope.READ))
-    auditing = Depends(require_scope(service, Scope.READ, Scope.AUDIT))
-    reviewing = Depends(require_scope(service, Scope.REVIEW))
-    add_query_routes(app, service.connection, reading, auditing, reviewing)
+    add_query_routes(app)
 
-    @app.get(api_types.RETENTION, dependencies=[Depends(require_scope(service, Scope.READ))])
+    @app.add("GET", api_types.RETENTION, Scope.READ)
     def retention() -> api_types.RetentionOut:
         setting = service.maintenance.retention
         return api_types.RetentionOut(days=setting.days, is_extensible=setting.is_extensible)
 
-    add_monitoring_routes(app, service)
-    add_input_routes(app, service)
-    add_audit_routes(app, service)
-    _add_targets(app, service)
+    add_monitoring_routes(app)
+    add_input_routes(app)
+    add_audit_routes(app)
+    _add_targets(app)
     _add_logs(app, service)
-    add_erasure_routes(app, service)
+    add_erasure_routes(app)
     _add_health(app, service)
     _add_error_handlers(app)
     _count_requests(app, service.metrics)
     return app
 
 
-def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) -> None:
+def _add_write_route(app: Application, service: Service, record_type: RecordType) -> None:
     expiry = ExpiryReporter(record_type.name, service.metrics)
 
+    @app.add(
+        "POST",
+        record_type.path,
+        record_type.scope,
+        schema=record_type.body_model,
+        response_model=api_types.TakenOut,
+    )
     async def hand_in(request: Request, namespace: Namespace = "") -> JSONResponse:
         async with read_body(request, service) as body:
             media = request.headers.get("content-type", "")
@@ -121,52 +113,25 @@ def _add_write_route(app: FastAPI, service: Service, record_type: RecordType) ->
         expiry.report(result)
         return build_response(result, refused)
 
-    app.add_api_route(
-        record_type.path,
-        hand_in,
-        methods=["POST"],
-        dependencies=[Depends(require_scope(service, record_type.scope))],
-        response_model=api_types.TakenOut,
-        openapi_extra=describe_body(record_type.body_model),
-    )
 
-
-def _add_targets(app: FastAPI, service: Service) -> None:
-    @app.post(
-        api_types.TARGETS,
-        dependencies=[Depends(require_scope(service, Scope.WRITE))],
-        status_code=204,
-        openapi_extra=describe_body(api_types.TargetsIn),
-    )
-    async def declare(request: Request, namespace: Namespace = "") -> Response:
-        async with read_body(request, service) as body:
-            wanted = parse_model(api_types.TargetsIn, body)
-            targets = [Target(**one.model_dump()) for one in wanted.records]
-            await asyncio.to_thread(
-                lambda: service.connection.ledger(namespace).declare_targets(targets)
-            )
+def _add_targets(app: Application) -> None:
+    @app.add("POST", api_types.TARGETS, Scope.WRITE, status_code=204)
+    def declare(body: api_types.TargetsIn, namespace: Namespace = "") -> Response:
+        app.ledger(namespace).declare_targets([Target(**dict(one)) for one in body.records])
         return Response(status_code=204)
 
 
-def _add_logs(app: FastAPI, service: Service) -> None:
-    @app.post(
-        api_types.LOGS,
-        dependencies=[Depends(require_scope(service, Scope.LOG))],
-        response_model=api_types.TakenOut,
-        openapi_extra=describe_body(Batch[LogIn]),
+def _add_logs(app: Application, service: Service) -> None:
+    @app.add(
+        "POST", api_types.LOGS, Scope.LOG, schema=Batch[LogIn], response_model=api_types.TakenOut
     )
-    async def log(
-        request: Request, deployment: Named, version: Named, namespace: Namespace = ""
+    def log(
+        body: bytes, deployment: Named, version: Named, namespace: Namespace = ""
     ) -> JSONResponse:
         def commit(batch: RecordBatch) -> BatchResult:
             return service.committer.submit(replace(batch, namespace=namespace)).result()
 
-        async with read_body(request, service) as body:
-            found = await asyncio.to_thread(
-                lambda: store_logs(
-                    service.connection.ledger(namespace), commit, deployment, version, body
-                )
-            )
+        found = store_logs(app.ledger(namespace), commit, deployment, version, body)
         counts = found | {"refused": found.get("refused_in_all", len(found["refused"]))}
         for fate in ("new", "known", "contradicting", "erased", "refused"):
             service.metrics.records.labels("prediction", fate).inc(counts[fate])

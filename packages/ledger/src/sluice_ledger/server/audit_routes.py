@@ -1,13 +1,11 @@
 """The routes that expose `AuditLog`."""
 
-import asyncio
 from collections.abc import Mapping
 from typing import Annotated, Final
 
-from fastapi import Depends, FastAPI, Query, Request
+from fastapi import Query, Request
 from fastapi.responses import JSONResponse, Response
 from pydantic import AwareDatetime, BaseModel
-from pydantic_core import to_json
 
 from sluice_ledger import api_types
 from sluice_ledger.audit import AuditEvent, AuditKind, AuditQuery
@@ -16,15 +14,13 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.server.auth import Scope, TokenEntry
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.handling import (
+    Application,
+    Cursor,
+    Holder,
     Namespace,
     NamespaceField,
-    Service,
-    describe_body,
-    parse_model,
-    read_body,
-    require_scope,
+    encode_response,
 )
-from sluice_ledger.server.monitoring_routes import Cursor
 
 WRITABLE_KINDS: Final[Mapping[Scope, frozenset[AuditKind]]] = {
     Scope.OPERATE: frozenset(AuditKind) - LEDGER_KINDS - {AuditKind.ERASURE},
@@ -55,11 +51,10 @@ class _EntryFilter(BaseModel):
     cursor: Cursor = 0
 
 
-def add_audit_routes(app: FastAPI, service: Service) -> None:
+def add_audit_routes(app: Application) -> None:
     """Add the routes of the audit log."""
-    _add_entries(app, service)
-    _add_redactions(app, service)
-    _add_proofs(app, service)
+    _add_entries(app)
+    _add_proofs(app)
 
     @app.exception_handler(LedgerError)
     async def refuse(_: Request, error: LedgerError) -> JSONResponse:
@@ -67,59 +62,38 @@ def add_audit_routes(app: FastAPI, service: Service) -> None:
         return JSONResponse({"error": str(error), "code": error.code}, status_code=status)
 
 
-def _add_entries(app: FastAPI, service: Service) -> None:
-    @app.post(api_types.AUDIT_ENTRIES, openapi_extra=describe_body(api_types.AuditEventsIn))
-    async def append_audit(
-        request: Request,
-        holder: Annotated[TokenEntry, Depends(require_scope(service, *WRITABLE_KINDS))],
-        namespace: Namespace = "",
+def _add_entries(app: Application) -> None:
+    @app.add("POST", api_types.AUDIT_ENTRIES, *WRITABLE_KINDS)
+    def append_audit(
+        body: api_types.AuditEventsIn, holder: Holder, namespace: Namespace = ""
     ) -> api_types.AuditCountOut:
-        def store(body: bytes) -> int:
-            given = parse_model(api_types.AuditEventsIn, body).events
-            events = [AuditEvent(**dict(one)) for one in given]
-            _check_events(events, holder, namespace)
-            return service.connection.ledger(namespace).append_audit(events, f"token:{holder.name}")
+        events = [AuditEvent(**dict(one)) for one in body.events]
+        _check_events(events, holder, namespace)
+        new = app.ledger(namespace).append_audit(events, f"token:{holder.name}")
+        return api_types.AuditCountOut(new=new)
 
-        async with read_body(request, service) as body:
-            return api_types.AuditCountOut(new=await asyncio.to_thread(store, body))
-
-    @app.get(
-        api_types.AUDIT_ENTRIES,
-        dependencies=[Depends(require_scope(service, *_READERS))],
-        response_model=RecordPage,
-    )
+    @app.add("GET", api_types.AUDIT_ENTRIES, *_READERS, response_model=RecordPage)
     def read_audit(given: Annotated[_EntryFilter, Query()]) -> Response:
         query = AuditQuery(**given.model_dump(exclude={"kind", "cursor"}), kinds=given.kind)
-        page = service.connection.ledger().read_audit_records(query, given.cursor)
-        return Response(to_json(page), media_type=api_types.JSON)
+        return encode_response(app.ledger().read_audit_records(query, given.cursor))
 
-
-def _add_redactions(app: FastAPI, service: Service) -> None:
-    @app.post(api_types.AUDIT_REDACTIONS, openapi_extra=describe_body(api_types.RedactionIn))
-    async def redact_audit(
-        request: Request,
-        holder: Annotated[TokenEntry, Depends(require_scope(service, Scope.ERASE))],
-        namespace: Namespace = "",
+    @app.add("POST", api_types.AUDIT_REDACTIONS, Scope.ERASE)
+    def redact_audit(
+        body: api_types.RedactionIn, holder: Holder, namespace: Namespace = ""
     ) -> api_types.AuditCountOut:
-        def redact(given: api_types.RedactionIn) -> int:
-            return service.connection.ledger(namespace).redact_audit(
-                given.entries,
-                actor=given.actor,
-                reason=given.reason,
-                subjects=given.subjects,
-                writer=f"token:{holder.name}",
-            )
-
-        async with read_body(request, service) as body:
-            given = parse_model(api_types.RedactionIn, body)
-            return api_types.AuditCountOut(new=await asyncio.to_thread(redact, given))
+        new = app.ledger(namespace).redact_audit(
+            body.entries,
+            actor=body.actor,
+            reason=body.reason,
+            subjects=body.subjects,
+            writer=f"token:{holder.name}",
+        )
+        return api_types.AuditCountOut(new=new)
 
 
-def _add_proofs(app: FastAPI, service: Service) -> None:
-    may_read = Depends(require_scope(service, *_READERS))
-
-    @app.get(api_types.AUDIT_LOG, response_model=LogPage)
-    def export_audit(holder: Annotated[TokenEntry, may_read], cursor: Cursor = 0) -> Response:
+def _add_proofs(app: Application) -> None:
+    @app.add("GET", api_types.AUDIT_LOG, *_READERS, response_model=LogPage)
+    def export_audit(holder: Holder, cursor: Cursor = 0) -> Response:
         if holder.namespaces:
             raise HttpError(
                 403,
@@ -127,17 +101,16 @@ def _add_proofs(app: FastAPI, service: Service) -> None:
                 " log has the entries of all namespaces; use a token without `namespaces`",
                 code="NamespaceForbidden",
             )
-        page = service.connection.ledger().export_audit(cursor)
-        return Response(to_json(page), media_type=api_types.JSON)
+        return encode_response(app.ledger().export_audit(cursor))
 
-    @app.get(api_types.AUDIT_CHECKPOINT, dependencies=[may_read])
+    @app.add("GET", api_types.AUDIT_CHECKPOINT, *_READERS)
     def get_checkpoint() -> api_types.CheckpointOut:
-        found = service.connection.ledger().get_checkpoint()
+        found = app.ledger().get_checkpoint()
         return api_types.CheckpointOut(note=found.note if found else "")
 
-    @app.post(api_types.AUDIT_CHECKPOINT, dependencies=[may_read])
+    @app.add("POST", api_types.AUDIT_CHECKPOINT, *_READERS)
     def make_checkpoint() -> api_types.CheckpointOut:
-        made = service.checkpointer.make_checkpoint()
+        made = app.service.checkpointer.make_checkpoint()
         return api_types.CheckpointOut(note=made.note if made else "")
 
 

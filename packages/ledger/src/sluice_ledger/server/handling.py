@@ -1,67 +1,53 @@
 """Shared request handling: service components, authorization, request bodies and responses."""
 
 import asyncio
+import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import cache
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, TypeVar, cast
 
-from fastapi import Query, Request
-from fastapi.responses import JSONResponse
+from fastapi import Depends, FastAPI, Query, Request
+from fastapi.responses import JSONResponse, Response
 from pydantic import BaseModel, Field, ValidationError
 from pydantic.json_schema import models_json_schema
+from pydantic_core import to_json
+from typing_extensions import override
 
 from sluice_ledger import api_types
 from sluice_ledger.archive.worker import ArchiveWorker
 from sluice_ledger.audit.copies import Checkpointer
 from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
+from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.server.auth import Scope, TokenEntry, TokenStore
 from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.group_commit import GroupCommitter
-from sluice_ledger.server.logs import LogIn
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.request_body import (
     BODY_SECONDS,
-    RECORD_TYPES,
-    Batch,
     check_length,
     describe_result,
 )
 from sluice_ledger.validation import (
     NAMESPACE_PATTERN,
-    ReviewFields,
-    ServedFields,
-    SummaryFields,
+    Name,
     format_errors,
 )
 
-BODY_MODELS: Final[tuple[type[BaseModel], ...]] = (
-    *(record_type.body_model for record_type in RECORD_TYPES),
-    api_types.TargetsIn,
-    api_types.ErasureIn,
-    api_types.ErasureListIn,
-    api_types.ActivityIn,
-    Batch[LogIn],
-    Batch[SummaryFields],
-    Batch[ReviewFields],
-    Batch[ServedFields],
-    api_types.ChecksIn,
-    api_types.RecordingIn,
-    api_types.InputsIn,
-    api_types.DroppedIn,
-    api_types.InputKeysIn,
-    api_types.AuditEventsIn,
-    api_types.RedactionIn,
-)
 NamespaceField = Annotated[
     str, Field(pattern=NAMESPACE_PATTERN, description="The namespace that the records belong to.")
 ]
 Namespace = Annotated[NamespaceField, Query()]
+Named = Annotated[Name, Query()]
+MAX_NUMBER = 2**63 - 1
+Cursor = Annotated[int, Query(ge=0, le=MAX_NUMBER)]
 Body = TypeVar("Body", bound=BaseModel)
+Handler = Callable[..., Any]
+Scopes = Scope | tuple[Scope, ...]
+"""A scope, or several that a token must have together."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,14 +80,91 @@ class Service:
         self.connection.close()
 
 
-def require_scope(
-    service: Service, *scopes: Scope | tuple[Scope, ...]
-) -> Callable[[Request], Awaitable[TokenEntry]]:
+class Application(FastAPI):
+    """An application whose routes check the token before they read the body.
+
+    FastAPI would read the body first, and without a size limit.
+    """
+
+    def __init__(self, service: Service, **options: Any) -> None:
+        super().__init__(**options)
+        self.service = service
+        self._bodies: dict[str, type[BaseModel]] = {}
+
+    def ledger(self, namespace: str = "") -> PostgresLedger:
+        """See `LedgerConnection.ledger`."""
+        return self.service.connection.ledger(namespace)
+
+    def add(
+        self,
+        method: str,
+        path: str,
+        *scopes: Scopes,
+        schema: type[BaseModel] | None = None,
+        **options: Any,
+    ) -> Callable[[Handler], Handler]:
+        """Return a decorator that adds a route for the tokens with any of the scopes.
+
+        A handler whose first parameter is `body` runs in a thread. It gets the parsed model, or the
+        bytes if `schema` documents them. The options are those of `FastAPI.add_api_route`.
+        """
+
+        def register(handle: Handler) -> Handler:
+            body = inspect.signature(handle).parameters.get("body")
+            if model := schema or (body and body.annotation):
+                self._bodies[path] = model
+            self.add_api_route(
+                path,
+                self._pass_body(handle) if body else handle,
+                methods=[method],
+                dependencies=[Depends(require_scope(self.service, *scopes))],
+                **{"name": handle.__name__} | options,
+            )
+            return handle
+
+        return register
+
+    def _pass_body(self, handle: Handler) -> Handler:
+        signature = inspect.signature(handle)
+        first, *others = signature.parameters.values()
+
+        def call(body: bytes, given: dict[str, Any]) -> Any:
+            kind = first.annotation
+            return handle(body if kind is bytes else parse_model(kind, body), **given)
+
+        async def run(request: Request, **given: Any) -> Any:
+            async with read_body(request, self.service) as body:
+                return await asyncio.to_thread(call, body, given)
+
+        parameters = [first.replace(name="request", annotation=Request), *others]
+        run.__signature__ = signature.replace(parameters=parameters)  # type: ignore[attr-defined]
+        return run
+
+    @override
+    def openapi(self) -> dict[str, Any]:
+        """Return the OpenAPI document, with the bodies of the POST routes."""
+        document = super().openapi()
+        references, schemas = models_json_schema(
+            [(model, "validation") for model in self._bodies.values()],
+            ref_template="#/components/schemas/{model}",
+        )
+        for path, model in self._bodies.items():
+            document["paths"][path]["post"] |= describe_body(references[model, "validation"])
+        document["components"]["schemas"].update(schemas["$defs"])
+        return document
+
+
+def describe_body(schema: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the OpenAPI description of a JSON body."""
+    return {"requestBody": {"content": {api_types.JSON: {"schema": schema}}, "required": True}}
+
+
+def require_scope(service: Service, *scopes: Scopes) -> Callable[[Request], Awaitable[None]]:
     """Return a dependency that requires any one of the scopes. A tuple requires all its scopes."""
     choices = [one if isinstance(one, tuple) else (one,) for one in scopes]
     needed = ", or ".join(" and ".join(one) for one in choices)
 
-    async def allow(request: Request) -> TokenEntry:
+    async def allow(request: Request) -> None:
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         if scheme.lower() != "bearer" or not token.strip():
             raise HttpError(
@@ -131,9 +194,17 @@ def require_scope(
                 " namespace with -n, or add ?namespace=NAME to the URL",
                 code="NamespaceForbidden",
             )
-        return holder
+        request.state.holder = holder
 
     return allow
+
+
+async def _get_holder(request: Request) -> TokenEntry:
+    return cast("TokenEntry", request.state.holder)
+
+
+Holder = Annotated[TokenEntry, Depends(_get_holder)]
+"""The entry of the token that the route has accepted."""
 
 
 @asynccontextmanager
@@ -162,23 +233,11 @@ def parse_model(model: type[Body], body: bytes) -> Body:
         raise HttpError(400, f"body: {format_errors(error)}", code="InvalidBody") from None
 
 
+def encode_response(value: object) -> Response:
+    """Encode a value directly, because FastAPI would validate every cell first."""
+    return Response(to_json(value), media_type=api_types.JSON)
+
+
 def build_response(result: BatchResult, refused: Sequence[Refusal]) -> JSONResponse:
     """Build the `TakenOut` response for a write request."""
     return JSONResponse(describe_result(result, refused), status_code=422 if refused else 200)
-
-
-def describe_body(body: type[BaseModel]) -> dict[str, Any]:
-    """Return the OpenAPI description of a body that FastAPI does not parse itself.
-
-    FastAPI would read the body before checking the token, and without a size limit.
-    """
-    schema = body_schemas()[0][body, "validation"]
-    return {"requestBody": {"content": {api_types.JSON: {"schema": schema}}, "required": True}}
-
-
-@cache
-def body_schemas() -> tuple[Mapping[Any, Any], Mapping[str, Any]]:
-    """Return a schema reference for each body model, and the definitions they refer to."""
-    bodies: list[tuple[type[BaseModel], Literal["validation"]]]
-    bodies = [(body, "validation") for body in BODY_MODELS]
-    return models_json_schema(bodies, ref_template="#/components/schemas/{model}")

@@ -1,12 +1,11 @@
 """The routes that expose `MonitoringStore`."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, TypeVar, cast
 
-from fastapi import Depends, FastAPI, Query, Request
+from fastapi import Depends, Query, Request
 from fastapi.responses import JSONResponse
 from pydantic import BaseModel
 
@@ -25,20 +24,22 @@ from sluice_ledger.server import json_items
 from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.handling import (
+    MAX_NUMBER,
+    Application,
+    Cursor,
+    Named,
     Namespace,
+    Scopes,
     Service,
     build_response,
     describe_body,
-    parse_model,
     read_body,
     require_scope,
 )
 from sluice_ledger.server.request_body import Batch, validate_items
-from sluice_ledger.validation import Name, ReviewFields, ServedFields, SummaryFields
+from sluice_ledger.validation import ReviewFields, ServedFields, SummaryFields
 
-MAX_NUMBER = 2**63 - 1
-Named = Annotated[Name, Query()]
-Cursor = Annotated[int, Query(ge=0, le=MAX_NUMBER)]
+Record = TypeVar("Record")
 Version = Annotated[int | None, Query(ge=0, le=MAX_NUMBER)]
 
 DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
@@ -75,156 +76,107 @@ DOCUMENT_SCOPES: Final[Mapping[tuple[str, str], tuple[Scope, ...]]] = {
     ("PUT", DocumentKind.TRUSTED_BACKTEST): (Scope.BACKTEST, Scope.MONITOR),
 }
 """Accepted scopes by method and document kind. Everything else requires `Scope.MONITOR`."""
-_ANY_JSON: Final[dict[str, Any]] = {
-    "requestBody": {"content": {api_types.JSON: {"schema": {}}}, "required": True}
-}
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class _AppendRoute:
-    """One kind of record that model servers submit for the monitor."""
-
-    name: str
-    path: str
-    scopes: tuple[Scope | tuple[Scope, ...], ...]
-    body_model: type[BaseModel]
-    parse: Callable[[Any], Any]
-    append: Callable[[PostgresLedger, Sequence[Any]], int]
-
-
-_APPEND_ROUTES = (
-    _AppendRoute(
-        name="summary",
-        path=api_types.SUMMARIES,
-        scopes=(Scope.WRITE,),
-        body_model=Batch[SummaryFields],
-        parse=lambda item: SummaryRecord(**dict(SummaryFields.model_validate(item))),
-        append=PostgresLedger.append_summaries,
-    ),
-    _AppendRoute(
-        name="review",
-        path=api_types.REVIEWS,
-        # Reviewers resubmit rows that were evicted from the queue while being labelled.
-        scopes=(Scope.WRITE, (Scope.REVIEW, Scope.LABEL)),
-        body_model=Batch[ReviewFields],
-        parse=lambda item: ReviewRow(**dict(ReviewFields.model_validate(item))),
-        append=PostgresLedger.append_reviews,
-    ),
-    _AppendRoute(
-        name="served",
-        path=api_types.SERVED,
-        scopes=(Scope.WRITE,),
-        body_model=Batch[ServedFields],
-        parse=lambda item: ServedRow(**dict(ServedFields.model_validate(item))),
-        append=PostgresLedger.append_served,
-    ),
-)
-
-
-def add_monitoring_routes(app: FastAPI, service: Service) -> None:
+def add_monitoring_routes(app: Application) -> None:
     """Add all monitoring routes to the application."""
-    for route in _APPEND_ROUTES:
-        _add_append(app, service, route)
-    _add_reads(app, service)
-    _add_checks(app, service)
-    _add_documents(app, service)
+    _add_append(
+        app,
+        "summary",
+        api_types.SUMMARIES,
+        SummaryFields,
+        SummaryRecord,
+        PostgresLedger.append_summaries,
+    )
+    # Reviewers resubmit rows that were evicted from the queue while being labelled.
+    reviewer = Scope.REVIEW, Scope.LABEL
+    _add_append(
+        app,
+        "review",
+        api_types.REVIEWS,
+        ReviewFields,
+        ReviewRow,
+        PostgresLedger.append_reviews,
+        reviewer,
+    )
+    _add_append(
+        app, "served", api_types.SERVED, ServedFields, ServedRow, PostgresLedger.append_served
+    )
+    _add_reads(app)
+    _add_documents(app)
 
 
-def _add_append(app: FastAPI, service: Service, route: _AppendRoute) -> None:
-    def keep(body: bytes, namespace: str) -> JSONResponse:
+def _add_append(
+    app: Application,
+    name: str,
+    path: str,
+    model: type[BaseModel],
+    record: Callable[..., Record],
+    store: Callable[[PostgresLedger, list[Record]], int],
+    *scopes: Scopes,
+) -> None:
+    """Accept one kind of record from model servers, and from the tokens with other `scopes`."""
+    schema = cast("Any", Batch)[model]
+
+    @app.add("POST", path, Scope.WRITE, *scopes, schema=schema, response_model=api_types.TakenOut)
+    def append(body: bytes, namespace: Namespace = "") -> JSONResponse:
         items = json_items.parse_items(body, json_items.RECORDS)
-        fit, refused = validate_items(items, route.parse)
-        new = route.append(service.connection.ledger(namespace), list(fit.values()))
+        fit, refused = validate_items(items, lambda one: record(**dict(model.model_validate(one))))
+        new = store(app.ledger(namespace), list(fit.values()))
         known = len(fit) - new
         for fate, count in (("new", new), ("known", known), ("refused", len(refused))):
-            service.metrics.records.labels(route.name, fate).inc(count)
+            app.service.metrics.records.labels(name, fate).inc(count)
         return build_response(BatchResult(new=new, known=known), refused)
 
-    @app.post(
-        route.path,
-        dependencies=[Depends(require_scope(service, *route.scopes))],
-        response_model=api_types.TakenOut,
-        openapi_extra=describe_body(route.body_model),
-    )
-    async def append(request: Request, namespace: Namespace = "") -> JSONResponse:
-        async with read_body(request, service) as body:
-            return await asyncio.to_thread(keep, body, namespace)
 
-
-def _add_reads(app: FastAPI, service: Service) -> None:
-    connection = service.connection
-    monitor = [Depends(require_scope(service, Scope.MONITOR))]
-    explain = [Depends(require_scope(service, Scope.MONITOR, Scope.EXPLAIN))]
-    # The check of a refit compares labelled predictions with its table.
-    labelled = Scope.MONITOR, Scope.RECORD, Scope.EXPLAIN
-
-    @app.get(api_types.SUMMARIES, dependencies=explain)
+def _add_reads(app: Application) -> None:
+    @app.add("GET", api_types.SUMMARIES, Scope.MONITOR, Scope.EXPLAIN)
     def summaries(
         deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.SummariesOut:
         return api_types.SummariesOut(
-            connection.ledger(namespace).read_summaries(deployment, revision, cursor)
+            app.ledger(namespace).read_summaries(deployment, revision, cursor)
         )
 
-    @app.get(api_types.LABELLED, dependencies=[Depends(require_scope(service, *labelled))])
+    # The check of a refit compares labelled predictions with its table.
+    @app.add("GET", api_types.LABELLED, Scope.MONITOR, Scope.RECORD, Scope.EXPLAIN)
     def labelled_answers(
         deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.LabelledOut:
         return api_types.LabelledOut(
-            connection.ledger(namespace).read_labelled(deployment, revision, cursor)
+            app.ledger(namespace).read_labelled(deployment, revision, cursor)
         )
 
-    @app.get(api_types.PREDICTION_LOG, dependencies=explain)
+    @app.add("GET", api_types.PREDICTION_LOG, Scope.MONITOR, Scope.EXPLAIN)
     def prediction_log(
         deployment: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.PredictionsOut:
-        return api_types.PredictionsOut(
-            connection.ledger(namespace).read_predictions(deployment, cursor)
-        )
+        return api_types.PredictionsOut(app.ledger(namespace).read_predictions(deployment, cursor))
 
-    @app.get(api_types.REVIEWS, dependencies=[Depends(require_scope(service, Scope.REVIEW))])
+    @app.add("GET", api_types.REVIEWS, Scope.REVIEW)
     def reviews(
         deployment: Named, cursor: Cursor, *, labelled: bool, namespace: Namespace = ""
     ) -> api_types.ReviewsOut:
         return api_types.ReviewsOut(
-            connection.ledger(namespace).read_reviews(deployment, cursor, labelled=labelled)
+            app.ledger(namespace).read_reviews(deployment, cursor, labelled=labelled)
         )
 
-    @app.post(
-        api_types.ACTIVITY, dependencies=monitor, openapi_extra=describe_body(api_types.ActivityIn)
-    )
-    async def activity(request: Request, namespace: Namespace = "") -> api_types.ActivityOut:
-        async with read_body(request, service) as body:
-            asked = await asyncio.to_thread(parse_model, api_types.ActivityIn, body)
-            found = await asyncio.to_thread(
-                lambda: connection.ledger(namespace).read_activity(asked.revisions)
-            )
+    @app.add("POST", api_types.ACTIVITY, Scope.MONITOR)
+    def activity(body: api_types.ActivityIn, namespace: Namespace = "") -> api_types.ActivityOut:
+        found = app.ledger(namespace).read_activity(body.revisions)
         return api_types.ActivityOut(activity=dict(found))
 
-
-def _add_checks(app: FastAPI, service: Service) -> None:
-    connection = service.connection
-    monitor = [Depends(require_scope(service, Scope.MONITOR))]
-
-    @app.get(api_types.SERVED, dependencies=monitor)
+    @app.add("GET", api_types.SERVED, Scope.MONITOR)
     def served_features(
         deployment: Named, revision: Named, cursor: Cursor, namespace: Namespace = ""
     ) -> api_types.ServedOut:
-        return api_types.ServedOut(
-            connection.ledger(namespace).read_served(deployment, revision, cursor)
-        )
+        return api_types.ServedOut(app.ledger(namespace).read_served(deployment, revision, cursor))
 
-    def keep(body: bytes, namespace: str) -> int:
-        asked = parse_model(api_types.ChecksIn, body)
-        checks = [RowCheck(**dict(one)) for one in asked.checks]
-        return connection.ledger(namespace).record_checks(asked.deployment, asked.revision, checks)
-
-    @app.post(
-        api_types.CHECKS, dependencies=monitor, openapi_extra=describe_body(api_types.ChecksIn)
-    )
-    async def feature_checks(request: Request, namespace: Namespace = "") -> api_types.ChecksOut:
-        async with read_body(request, service) as body:
-            return api_types.ChecksOut(new=await asyncio.to_thread(keep, body, namespace))
+    @app.add("POST", api_types.CHECKS, Scope.MONITOR)
+    def feature_checks(body: api_types.ChecksIn, namespace: Namespace = "") -> api_types.ChecksOut:
+        checks = [RowCheck(**dict(one)) for one in body.checks]
+        new = app.ledger(namespace).record_checks(body.deployment, body.revision, checks)
+        return api_types.ChecksOut(new=new)
 
 
 def _parse_key(kind: DocumentKind, deployment: Named, name: Named) -> DocumentKey:
@@ -234,8 +186,8 @@ def _parse_key(kind: DocumentKind, deployment: Named, name: Named) -> DocumentKe
 Key = Annotated[DocumentKey, Depends(_parse_key)]
 
 
-def _add_documents(app: FastAPI, service: Service) -> None:
-    connection = service.connection
+def _add_documents(app: Application) -> None:
+    service = app.service
 
     async def allow(request: Request) -> None:
         query = request.query_params
@@ -249,13 +201,13 @@ def _add_documents(app: FastAPI, service: Service) -> None:
     @app.get(api_types.DOCUMENTS, dependencies=[Depends(allow)])
     def get_document(key: Key, namespace: Namespace = "") -> api_types.DocumentOut:
         try:
-            return api_types.DocumentOut(document=connection.ledger(namespace).get_document(key))
+            return api_types.DocumentOut(document=app.ledger(namespace).get_document(key))
         except LedgerError as error:
             if error.code != "SubjectKeyMissing":
                 raise
             raise HttpError(409, str(error), code=error.code) from error
 
-    @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=_ANY_JSON)
+    @app.put(api_types.DOCUMENTS, dependencies=[Depends(allow)], openapi_extra=describe_body({}))
     async def put_document(
         request: Request, key: Key, version: Version = None, namespace: Namespace = ""
     ) -> api_types.VersionOut:
@@ -265,7 +217,7 @@ def _add_documents(app: FastAPI, service: Service) -> None:
 
     @app.delete(api_types.DOCUMENTS, dependencies=[Depends(allow)])
     def delete_document(key: Key, namespace: Namespace = "") -> api_types.DocumentOut:
-        connection.ledger(namespace).delete_document(key)
+        app.ledger(namespace).delete_document(key)
         return api_types.DocumentOut(document=None)
 
 

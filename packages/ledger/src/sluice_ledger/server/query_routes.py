@@ -4,43 +4,46 @@ from dataclasses import MISSING, asdict, fields
 from typing import Annotated, Any
 
 import fastapi
-from fastapi import FastAPI
 from fastapi.responses import Response
 from pydantic import BaseModel, TypeAdapter, create_model
 
 from sluice_ledger import api_types
 from sluice_ledger.queries import QUERIES, Query, RequestQuery, RolloutQueueQuery
-from sluice_ledger.server.database import LedgerConnection
-from sluice_ledger.server.handling import NamespaceField
+from sluice_ledger.server.auth import Scope
+from sluice_ledger.server.handling import (
+    Application,
+    NamespaceField,
+)
+
+_SCOPES: dict[type, tuple[Scope, ...]] = {
+    RequestQuery: (Scope.READ, Scope.AUDIT),
+    RolloutQueueQuery: (Scope.REVIEW,),
+}
+"""Every other query requires `Scope.READ`."""
 
 
-def add_query_routes(
-    app: FastAPI, connection: LedgerConnection, allowed: Any, auditing: Any, reviewing: Any
-) -> None:
-    """Add all query routes. The last three arguments check for readers, auditors and reviewers."""
-    special: dict[type, Any] = {RequestQuery: auditing, RolloutQueueQuery: reviewing}
+def add_query_routes(app: Application) -> None:
+    """Add all query routes."""
     for kind in QUERIES:
-        _add_query(app, connection, kind, special.get(kind, allowed))
+        _add_query(app, kind)
 
-    @app.get(api_types.ARRIVAL, dependencies=[allowed])
+    @app.add("GET", api_types.ARRIVAL, Scope.READ)
     def arrival() -> api_types.ArrivalOut:
-        ledger = connection.ledger()
+        ledger = app.ledger()
         return api_types.ArrivalOut(last=ledger.last_arrival(), tick=ledger.present_tick())
 
-    @app.get(api_types.CONFLICTS, dependencies=[allowed])
+    @app.add("GET", api_types.CONFLICTS, Scope.READ)
     def conflicts() -> api_types.ConflictsOut:
-        return api_types.ConflictsOut(**asdict(connection.ledger().conflicts()))
+        return api_types.ConflictsOut(**asdict(app.ledger().conflicts()))
 
 
-def _add_query(
-    app: FastAPI, connection: LedgerConnection, kind: type[Query[Any]], allowed: Any
-) -> None:
+def _add_query(app: Application, kind: type[Query[Any]]) -> None:
     """Serve one type of query, with its fields as the URL's parameters."""
     result: TypeAdapter[Any] = TypeAdapter(kind.result_type)
 
     def run_query(parameters: BaseModel) -> Response:
         values = dict(parameters)
-        found = connection.ledger(values.pop(api_types.NAMESPACE)).query(kind(**values))
+        found = app.ledger(values.pop(api_types.NAMESPACE)).query(kind(**values))
         # These responses have always had the key `users` only if there are any.
         omitted = None if getattr(found, "users", True) else {"users"}
         return Response(result.dump_json(found, exclude=omitted), media_type=api_types.JSON)
@@ -51,11 +54,11 @@ def _add_query(
     definitions[api_types.NAMESPACE] = (NamespaceField, "")
     model = create_model(kind.__name__, **definitions)
     run_query.__annotations__["parameters"] = Annotated[model, fastapi.Query()]
-    app.add_api_route(
+    app.add(
+        "GET",
         kind.path,
-        run_query,
+        *_SCOPES.get(kind, [Scope.READ]),
         name=kind.path.rpartition("/")[2],
         description=kind.__doc__,
-        dependencies=[allowed],
         response_model=kind.result_type,
-    )
+    )(run_query)
