@@ -1,10 +1,12 @@
 import gzip
 import zipfile
+from pathlib import Path
 
 import pytest
 from sluice_components.errors import SourceError
+from sluice_components.ingest import kinds
 from sluice_components.ingest.reader import column_names, read_source
-from sluice_components.project.source import Source
+from sluice_components.project.source import Source, SourceKind
 from support.data.tables import csv_file, parquet_file
 from support.messages import assert_message, raises
 
@@ -221,3 +223,9 @@ def test_an_archive_that_understates_its_size_is_read_no_further_than_its_limit(
     (tmp_path / "a.csv.gz").write_bytes(whole + gzip.compress(b"31\n"))  # size field: 3 bytes
     with raises(SourceError, "SizeLimitExceeded", "97.7 KiB", mask=[r"[\d.]+ ?[KM]iB"]):
         read(tmp_path, "a.csv.gz", "age", max_unpacked="100KB")
+
+
+def test_each_module_among_the_kinds_is_the_reader_of_a_source_kind():
+    modules = sorted(Path(kinds.__file__).parent.glob("[a-z]*.py"))
+    assert [one.stem for one in modules] == sorted(SourceKind)
+    assert [one.name for one in modules if "\ndef list_table(" not in one.read_text()] == []
