@@ -11,7 +11,7 @@ from pathlib import Path
 
 import httpx
 from support.eventually import eventually
-from support.ledger.content import recorded
+from support.ledger.content import count_outcomes, recorded
 from support.models.packages import LOAN_COLUMNS, loans
 from support.serving.loan_requests import one_loan, request_of
 
@@ -51,6 +51,7 @@ def test_a_locked_ledger_fails_no_request_and_loses_no_record(tmp_path, package,
     everything = [*ids_of("before", 20), *ids_of("locked", 50), *ids_of("after", 20)]
     eventually(lambda: recorded(ledger) == once(everything), within=30)
     assert server.metric("sluice_ledger_dropped_total") == 0
+    assert count_outcomes(ledger) == (90, 0)
 
 
 def test_records_are_shipped_when_an_unavailable_ledger_recovers(tmp_path, package, server_of):
@@ -63,6 +64,7 @@ def test_records_are_shipped_when_an_unavailable_ledger_recovers(tmp_path, packa
     eventually(lambda: recorded(away / "ledger.db") == once(ids_of("away", 50)), within=30)
     eventually(lambda: is_shipped(tmp_path / "spool"))
     assert server.metric("sluice_ledger_dropped_total") == 0
+    assert count_outcomes(away / "ledger.db") == (50, 0)
     (tmp_path / "damaged").write_text("no prediction\n")
     (tmp_path / "damaged").rename(tmp_path / "spool" / "1.blocks")
     eventually(lambda: server.metric("sluice_ledger_dropped_total") == 1)
@@ -79,6 +81,7 @@ def test_the_next_process_ships_what_the_last_one_left(tmp_path, package, server
     away.mkdir()
     server_of(package, ledger=url).start().wait_ready()
     eventually(lambda: recorded(away / "ledger.db") == once(ids_of("left", 30)), within=30)
+    assert count_outcomes(away / "ledger.db") == (30, 0)
 
 
 class Load:
@@ -117,9 +120,11 @@ def test_predictions_served_before_sigterm_are_recorded(tmp_path, package, serve
     found = recorded(tmp_path / "ledger.db")
     assert set(once(load.answered)) <= set(found)
     assert set(found.values()) == {1}
+    served = len(load.answered)  # one more response may have been on its way
+    assert count_outcomes(tmp_path / "ledger.db") in {(served, 0), (served + 1, 0)}
 
 
-def test_sigkill_loses_only_the_newest_predictions(tmp_path, package, server_of):
+def test_sigkill_loses_only_the_newest_predictions_and_reports_them(tmp_path, package, server_of):
     server = server_of(package, is_forked=False).start().wait_ready()
     load = Load(server).wait_for(100)
     killed_at = time.monotonic()
@@ -133,6 +138,10 @@ def test_sigkill_loses_only_the_newest_predictions(tmp_path, package, server_of)
     assert kept == [True] * sum(kept) + [False] * lost, "only the newest may be missing"
     # 50 ms between writes plus one write, and a busy machine delays both
     assert all(killed_at - at < KILL_SECONDS for at in load.answered_at[len(kept) - lost :])
+    eventually(lambda: count_outcomes(tmp_path / "ledger.db")[1] >= lost, within=30)
+    # A kill during a write reports its rows, although they may have reached the disk.
+    newest = sum(killed_at - at < KILL_SECONDS for at in load.answered_at)
+    assert count_outcomes(tmp_path / "ledger.db")[1] <= newest + 1
 
 
 def is_shipped(spool: Path):
@@ -167,3 +176,6 @@ def test_a_full_disk_fails_no_request_and_the_loss_is_counted(tmp_path, package,
         "WARNING" in line and str(tmp_path / "spool") in line for line in server.log.splitlines()
     )
     ask(server, ids_of("still", 5))
+    server.stop(signal.SIGKILL)
+    server_of(package).start().wait_ready()
+    eventually(lambda: sum(count_outcomes(tmp_path / "ledger.db")) == 60_005, within=30)

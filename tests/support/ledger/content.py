@@ -1,5 +1,6 @@
 """Read the contents of a ledger file directly, bypassing the ledger."""
 
+import json
 import sqlite3
 from collections import Counter
 from pathlib import Path
@@ -9,6 +10,12 @@ from typing import Any
 def recorded(ledger: Path) -> Counter[tuple[str, int]]:
     """How often each row of each request is recorded; empty if there is no ledger yet."""
     return Counter((request, row) for request, row, *_ in rows(ledger))
+
+
+def count_outcomes(ledger: Path) -> tuple[int, int]:
+    """The numbers of predictions that are recorded, and that are reported as dropped."""
+    reports = _selected(ledger, "SELECT body FROM document WHERE kind = 'dropped'")
+    return len(rows(ledger)), sum(json.loads(body)["rows"] for (body,) in reports)
 
 
 def rows(ledger: Path) -> list[tuple[str, int, str, str, float, bool]]:

@@ -1,7 +1,9 @@
 """Served predictions equal those in the ledger plus those that it reports as dropped."""
 
+import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import pytest
@@ -22,6 +24,15 @@ recorder = helpers["start"](Path(sys.argv[2]), spool_size=10)
 helpers["serve"](recorder, "killed", 321)
 time.sleep(60)
 """
+KILLED_AT_ONCE = """
+import os, runpy, sys
+from pathlib import Path
+sys.path.append(str(Path(sys.argv[1]).parents[2]))
+helpers = runpy.run_path(sys.argv[1])
+sys.modules["sluice_serving.recorder"].FLUSH_SECONDS = 60
+helpers["serve"](helpers["start"](Path(sys.argv[2])), "killed", 321)
+os.kill(os.getpid(), 9)
+"""
 
 
 def start(folder, **options):
@@ -33,9 +44,9 @@ def start(folder, **options):
     return recorder
 
 
-def serve(recorder, request_id, rows):
+def serve(recorder, request_id, rows, at=1000.5):
     answer = Predictions(predictions=[1] * rows, confidences=None)
-    recorder.record(AnsweredRequest(request_id, mirrored=False, answer=answer, at=1000.5))
+    recorder.record(AnsweredRequest(request_id, mirrored=False, answer=answer, at=at))
 
 
 @pytest.fixture
@@ -79,6 +90,34 @@ def test_the_next_server_reports_what_a_killed_one_had_in_memory(ledger, tmp_pat
         serve(recorder := start(tmp_path), name, 5)
         recorder.close()
     assert count(ledger) == (10, 321)
+
+
+def test_the_next_server_reports_what_a_killed_one_had_just_served(ledger, tmp_path):
+    killed = subprocess.run([sys.executable, "-c", KILLED_AT_ONCE, __file__, tmp_path], check=False)
+    assert killed.returncode == -signal.SIGKILL
+    for name in "ab":
+        serve(recorder := start(tmp_path), name, 5)
+        recorder.close()
+    assert count(ledger) == (10, 321)
+
+
+def test_predictions_wait_for_a_spool_that_is_mounted_late(ledger, tmp_path, caplog):
+    (tmp_path / "spool").symlink_to(tmp_path / "volume")
+    serve(recorder := start(tmp_path), "waits", 40)
+    eventually(lambda: "Could not buffer" in caplog.text, within=20)
+    serve(recorder, "overflows", OUTAGE_ROWS)
+    (tmp_path / "volume").mkdir()
+    eventually(lambda: count(ledger) == (40, OUTAGE_ROWS), within=20)
+    recorder.close()
+    assert count(ledger) == (40, OUTAGE_ROWS)
+
+
+@pytest.mark.parametrize("days", [-400, 1, 400])
+def test_a_server_with_a_wrong_clock_loses_no_prediction(ledger, tmp_path, days):
+    serve(recorder := start(tmp_path), "wrong", 7, at=time.time() + days * 86_400)
+    serve(recorder, "right", 5, at=time.time())
+    recorder.close()
+    assert count(ledger) == (12, 0)
 
 
 def test_predictions_that_only_waited_for_the_spool_are_not_reported(ledger, tmp_path):

@@ -4,10 +4,14 @@ Predictions are dropped when the disk is full, so a server allocates a file for 
 advance, and overwrites it in place. It holds a lock on that file. An unlocked file was left by a
 server that has ended, and any other server takes it over or reports it. Each count is a running
 total with its own ID, so a repeated report changes nothing.
+
+A request must not wait for that file. The count of what a kill would lose is therefore also in
+shared memory, which outlives the process and its container.
 """
 
 import logging
 import math
+import mmap
 import os
 import secrets
 import threading
@@ -31,6 +35,8 @@ SWEEP_SECONDS: Final = 10.0
 _SUFFIX: Final = ".dropped"
 _FILE_BYTES: Final = 4096
 _ATTEMPTS: Final = 10
+_MEMORY: Final = Path("/dev/shm")  # noqa: S108 - the names are random. macOS has no such folder
+_COUNT_BYTES: Final = 8
 logger = logging.getLogger(__name__)
 
 
@@ -90,6 +96,25 @@ def _locate(deployment: str) -> DocumentKey:
     return DocumentKey(kind=DocumentKind.DROPPED, deployment=deployment, name="predictions")
 
 
+def _locate_memory(drop: Drop) -> Path:
+    return _MEMORY / f"sluice-{Path(drop.source).name}{_SUFFIX}"
+
+
+def _open_memory(drop: Drop) -> mmap.mmap | None:
+    with suppress(OSError), _locate_memory(drop).open("x+b", buffering=0) as file:
+        file.write(bytes(_COUNT_BYTES))  # allocates it, so that no later access can fail
+        return mmap.mmap(file.fileno(), _COUNT_BYTES)
+    return None
+
+
+def _add_last_count(drop: Drop) -> Drop:
+    with suppress(OSError):
+        if count := _locate_memory(drop).read_bytes():
+            rows = int.from_bytes(count)
+            return drop.model_copy(update={"rows": rows, "at": time.time()})
+    return drop
+
+
 class _CountFile:
     """A file of counts that this process has locked."""
 
@@ -101,12 +126,20 @@ class _CountFile:
             raise BlockingIOError(path)
 
     def read(self) -> tuple[Drop, ...]:
+        """Return the counts of servers that have ended, and move them out of shared memory."""
+        stored: tuple[Drop, ...] = ()
         with suppress(OSError, ValidationError):  # empty, if the disk was full from the start
-            return _DROPS.validate_json(os.pread(self._descriptor, self._measure(), 0))
-        return ()
+            stored = _DROPS.validate_json(os.pread(self._descriptor, self._measure(), 0))
+        drops = tuple(one for one in map(_add_last_count, stored) if one.rows)
+        with suppress(OSError):
+            if drops != stored:
+                self.write(drops)
+            for one in stored:
+                _locate_memory(one).unlink(missing_ok=True)
+        return drops
 
     def write(self, drops: Sequence[Drop]) -> None:
-        text = _DROPS.dump_json(tuple(one for one in drops if one.rows))
+        text = _DROPS.dump_json(tuple(drops))
         os.pwrite(self._descriptor, text.ljust(max(self._measure(), _FILE_BYTES)), 0)
 
     def close(self) -> None:
@@ -122,7 +155,8 @@ class DropCounter:
     def __init__(self, folder: Path, deployment: str) -> None:
         self._folder = folder
         self._own = Drop(source=secrets.token_hex(8), deployment=deployment)
-        self._reported = self._waiting = 0
+        self._reported = self._waiting = self._queued = 0
+        self._memory = _open_memory(self._own)
         self._inherited: tuple[Drop, ...] = ()
         self._file: _CountFile | None = None
         self._saved: tuple[Drop, ...] | None = None
@@ -139,6 +173,14 @@ class DropCounter:
         """Count dropped rows, without waiting for the disk."""
         with self._count_lock:
             self._own = self._count_more(rows)
+        self.queue(0)
+
+    def queue(self, change: int) -> None:
+        """Count the rows that enter or leave the server's memory, without a system call."""
+        with self._count_lock:
+            self._queued += change
+            if self._memory is not None:
+                self._memory[:] = (self._own.rows + self._queued).to_bytes(_COUNT_BYTES)
 
     def save(self, waiting: int | None = None) -> None:
         """Write the count to disk, including `waiting` rows that a kill would lose."""
@@ -167,6 +209,8 @@ class DropCounter:
         self.save(0)
         with self._file_lock:
             file, self._file, self._is_closed = self._file, None, True
+        with suppress(OSError):
+            _locate_memory(self._own).unlink()
         if file is not None:
             with closing(file), suppress(OSError):
                 if not self.has_unreported:

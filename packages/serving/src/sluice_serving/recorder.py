@@ -2,7 +2,7 @@
 
 `record` never blocks on the disk and never raises. Predictions are dropped, and counted as such,
 only if the queue is full or they cannot be written before the process exits. A prediction reaches
-the spool after FLUSH_SECONDS plus one write, which bounds the uncounted loss from SIGKILL.
+the spool after FLUSH_SECONDS plus one write, which bounds the loss from SIGKILL.
 """
 
 import atexit
@@ -124,7 +124,7 @@ class SpoolWriter:
             fits = self._has_room(rows) and not self._closing.is_set()
             if fits:
                 self._queue.append(answered)
-                self._rows += rows
+                self._add_rows(rows)
         if not fits:
             self._drop(rows)
         elif not self._wake.is_set():
@@ -149,8 +149,15 @@ class SpoolWriter:
         if self._rows:
             self._is_failing = False  # the rows no longer wait
             self._drop(self._rows)
+            if self._counter and ended:
+                self._counter.queue(-self._rows)
             self._save_count()
         return ended
+
+    def _add_rows(self, change: int) -> None:
+        self._rows += change
+        if self._counter:
+            self._counter.queue(change)
 
     def _has_room(self, rows: int) -> bool:
         most = self._queue_rows
@@ -219,9 +226,7 @@ class SpoolWriter:
 
     def _remove(self, batch: list[AnsweredRequest]) -> None:
         with self._lock:
-            for answered in batch:
-                self._queue.popleft()
-                self._rows -= len(answered.answer.predictions)
+            self._add_rows(-sum(len(self._queue.popleft().answer.predictions) for _ in batch))
             self._full = self._is_failing = False
 
     def _drop(self, rows: int) -> None:
