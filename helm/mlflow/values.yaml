@@ -117,6 +117,9 @@ artifacts:
   # Secret, with the same keys, of a user who cannot write packages. If it is set, MLflow uses it,
   # and only the write-once publisher uses `credentials`.
   restrictedSecret: ''
+  # Refuse values that give MLflow or Kubeflow's steps the Secret in `credentials`, with which
+  # training could replace a package. Only the umbrella chart reads this value.
+  requireWriteOnce: true
 # ServiceAccount of the Pods. It has no permissions.
 serviceAccount:
   # Create the ServiceAccount. If false, the one in `name` must exist.

@@ -38,7 +38,8 @@ GIVEN = (
     'object-store.credentials.name="given-keys"',
     'mlflow.artifacts.credentials.name="given-keys"',
     'seldon.packages.credentials.name="given-keys"',
-    'kfp.artifacts.credentials.name="given-keys"',
+    'kfp.artifacts.credentials.name="given-steps"',
+    'mlflow.artifacts.restrictedSecret="given-training"',
     'kfp.database.existingSecret="given-kubeflow"',
 )
 """Every Secret of the stack."""
@@ -109,6 +110,20 @@ def test_a_reference_to_a_disabled_resource_is_rejected_and_named(left: str, tol
     with pytest.raises(HelmError) as error:
         rendered(profile("kind", left))
     assert f"sluice: {told} must be set to " in str(error.value)
+
+
+@pytest.mark.parametrize(
+    "unsafe",
+    [
+        'mlflow.artifacts.restrictedSecret=""',
+        'mlflow.artifacts.restrictedSecret="artifacts"',
+        'kfp.artifacts.credentials.name="artifacts"',
+    ],
+)
+def test_own_secrets_with_which_training_could_replace_a_package_are_rejected(unsafe: str) -> None:
+    with pytest.raises(HelmError, match=f"{unsafe.partition('=')[0]} must be set to .*replace"):
+        rendered(profile("prod", unsafe))
+    assert rendered(profile("prod", unsafe, "mlflow.artifacts.requireWriteOnce=false"))
 
 
 def test_a_disabled_component_requires_nothing() -> None:

@@ -75,7 +75,9 @@ def test_the_documented_command_creates_every_secret_that_a_pod_needs(
     assert files["key"]
     assert ["audit"] in [one["scopes"] for one in json.loads(files["tokens.json"])["tokens"]]
     needed = {f"secret/{name}" for _, pod in pods(parse(manifests)) for name in find_secrets(pod)}
-    assert "secret/passwords-ledger" in needed
+    assert {"secret/passwords-ledger", "secret/passwords-object-store-training"} <= needed
+    training = stored["passwords-object-store-training"]
+    assert {*stored["sluice-pipeline"].values()} == {*training.values()}
     assert needed - {"secret/sluice-gateway-config"} <= set(made.split())
 
 

@@ -252,6 +252,9 @@ class Artifacts(Part):
     restricted_secret: Filled = ""
     """Secret, with the same keys, of a user who cannot write packages. If it is set, MLflow uses
     it, and only the write-once publisher uses `credentials`."""
+    require_write_once: bool = True
+    """Refuse values that give MLflow or Kubeflow's steps the Secret in `credentials`, with which
+    training could replace a package. Only the umbrella chart reads this value."""
 
 
 class MlflowValues(Chart):

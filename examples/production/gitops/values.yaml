@@ -19,6 +19,7 @@ mlflow:
   database: {existingSecret: passwords-postgresql-mlflow}
   artifacts:
     credentials: {name: passwords-object-store}
+    restrictedSecret: passwords-object-store-training
 seldon:
   ledgerToken: {existingSecret: passwords-ledger}
   packages:

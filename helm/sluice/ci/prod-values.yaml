@@ -14,15 +14,16 @@ mlflow:
   artifacts:
     endpoint: https://s3.example.com
     credentials: {name: artifacts}
+    restrictedSecret: artifacts-training
 seldon:
   ledgerToken: {existingSecret: ledger-tokens}
   packages:
     endpoint: https://s3.example.com
-    credentials: {name: artifacts}
+    credentials: {name: artifacts-reader}
 kfp:
   database: {host: mysql.data.svc, existingSecret: kfp-database}
   artifacts:
     host: s3.example.com
     port: 443
     secure: true
-    credentials: {name: artifacts}
+    credentials: {name: artifacts-kubeflow}

@@ -77,6 +77,20 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- with .Subcharts.mlflow }}
+{{- $writer := tpl .Values.artifacts.credentials.name . }}
+{{- if and $writer .Values.artifacts.requireWriteOnce }}
+{{- $remedy := printf "must be set to the Secret of a user who cannot write below */artifacts/package/, because training could otherwise replace a package with the keys in %s. If your store prevents that itself, set mlflow.artifacts.requireWriteOnce=false" $writer }}
+{{- if has (tpl .Values.artifacts.restrictedSecret .) (list "" $writer) }}
+{{- $problems = append $problems (printf "mlflow.artifacts.restrictedSecret %s" $remedy) }}
+{{- end }}
+{{- with $.Subcharts.kfp }}
+{{- if eq (tpl .Values.artifacts.credentials.name .) $writer }}
+{{- $problems = append $problems (printf "kfp.artifacts.credentials.name %s" $remedy) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $featureStore := default dict .Values.seldon.featureStore }}
 {{- with .Subcharts.valkey }}
 {{- if not (or $featureStore.existingSecret $featureStore.url) }}
