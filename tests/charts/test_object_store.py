@@ -12,6 +12,8 @@ import socket
 import subprocess
 import sys
 from contextlib import closing, suppress
+from functools import partial
+from types import SimpleNamespace
 
 import boto3
 import httpx
@@ -21,8 +23,12 @@ from sluice_components.errors import RegistrationError, RegistryUnavailableError
 from sluice_components.register.publish import PUBLISHER_URL, store_package
 from sluice_components.registry import connect
 from sluice_core.local.process import Process
+from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
+from sluice_ledger.batch import digest_user
+from sluice_ledger.sqlite.store import SqliteLedger
 from support.charts.helm import CHARTS, alone, containers, named, profile, rendered
 from support.eventually import eventually
+from support.ledger.rows import answered
 from support.serving.process import free_ports
 
 GROWTH = "WEED_MASTER_VOLUME_GROWTH_COPY_1"
@@ -32,6 +38,7 @@ OF_THE_FILE_SYSTEM = 0.05
 """The share of a disk that is reserved for root."""
 MAX_VOLUME_BYTES = 32 << 30
 EXPIRY = {"LifecycleConfiguration": {"Rules": [{"Status": "Enabled", "Expiration": {"Days": 1}}]}}
+USERS = ("AWS", "READER", "ARTIFACTS", "TRAINING")
 UNITS = {"Gi": 1024, "Mi": 1}
 
 
@@ -56,22 +63,25 @@ def test_there_is_room_for_user_buckets(values) -> None:
     assert volumes >= (1 + BUCKETS) * growth
 
 
+def list_arguments() -> list[str]:
+    store = named(rendered(alone("object-store")), "StatefulSet", "sluice-object-store")
+    return containers(store["spec"]["template"]["spec"])[-1]["args"]
+
+
 def test_a_vacuum_compacts_exactly_the_volumes_with_a_deleted_byte() -> None:
     """SeaweedFS compacts a volume whose share of deleted bytes is at least the threshold."""
-    store = named(rendered(alone("object-store")), "StatefulSet", "sluice-object-store")
-    (weed,) = containers(store["spec"]["template"]["spec"])[-1:]
-    options = dict(one.partition("=")[::2] for one in weed["args"])
+    options = dict(one.partition("=")[::2] for one in list_arguments())
     assert options["-s3.iam"] == "false"  # as in the fixture below
     assert 0 < float(options.get("-master.garbageThreshold", 0.3)) <= 1 / MAX_VOLUME_BYTES
 
 
 @pytest.fixture(scope="module")
-def clients(tmp_path_factory):
-    """Provide a client for each user of a real SeaweedFS, which has the chart's user list."""
+def server(tmp_path_factory):
+    """Start a real SeaweedFS with the chart's user list and vacuum threshold."""
     if not (weed := os.environ.get("WEED") or shutil.which("weed")):
         pytest.skip("set WEED to the program of SeaweedFS, which conda-forge has")
-    users, tmp_path = ("AWS", "READER", "ARTIFACTS", "TRAINING"), tmp_path_factory.mktemp("weed")
-    keys = {f"{one}_{key}": one for one in users for key in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")}
+    tmp_path = tmp_path_factory.mktemp("weed")
+    keys = {f"{one}_{key}": one for one in USERS for key in ("ACCESS_KEY_ID", "SECRET_ACCESS_KEY")}
     script, listed = CHARTS / "object-store" / "files" / "users.sh", tmp_path / "users.json"
     variables = os.environ | keys | {"ARTIFACT_BUCKETS": "mlpipeline other"}
     subprocess.run(["sh", script, listed], env=variables, check=True, timeout=60)
@@ -82,6 +92,7 @@ def clients(tmp_path_factory):
     options += " -master.volumeSizeLimitMB=16 -volume.max=64 -filer -s3 -s3.iam=false"
     command = [weed, "server", f"-dir={tmp_path}", f"-s3.config={listed}", *options.split()]
     command += (f"{name}={port}" for name, port in zip(names, ports, strict=True))
+    command += (one for one in list_arguments() if one.startswith("-master.garbageThreshold="))
     url = f"http://127.0.0.1:{ports[0]}"
 
     def is_up():
@@ -90,11 +101,41 @@ def clients(tmp_path_factory):
 
     with closing(Process(command, tmp_path / "log")):
         eventually(is_up, within=90)
-        session = boto3.Session(region_name="us-east-1")
-        yield [
-            session.client("s3", endpoint_url=url, aws_access_key_id=one, aws_secret_access_key=one)
-            for one in users
-        ]
+        yield SimpleNamespace(url=url, master=f"http://127.0.0.1:{ports[2]}", folder=tmp_path)
+
+
+@pytest.fixture(scope="module")
+def clients(server):
+    """Provide a client for each user."""
+    connect = partial(boto3.Session(region_name="us-east-1").client, "s3", endpoint_url=server.url)
+    return [connect(aws_access_key_id=one, aws_secret_access_key=one) for one in USERS]
+
+
+def test_after_a_vacuum_the_disk_has_no_erased_byte(server, clients, tmp_path, monkeypatch) -> None:
+    admin, person = clients[0], "member-90417"
+    variables = {"ENDPOINT_URL": server.url, "ACCESS_KEY_ID": "AWS", "SECRET_ACCESS_KEY": "AWS"}
+    for name, value in (variables | {"DEFAULT_REGION": "us-east-1"}).items():
+        monkeypatch.setenv(f"AWS_{name}", value)
+    admin.create_bucket(Bucket="lake")
+    admin.put_object(Bucket="lake", Key="other-days", Body=os.urandom(1 << 20))
+    admin.put_object(Bucket="lake", Key="step/rows.csv", Body=f"{person},qznote".encode())
+    (tmp_path / POLICY_FILE).write_text(ArchivePolicy(location="s3://lake/a").model_dump_json())
+
+    def search_disk():
+        httpx.get(f"{server.master}/vol/vacuum", trust_env=False, timeout=60).raise_for_status()
+        contents = [one.read_bytes() for one in server.folder.rglob("*") if one.is_file()]
+        return {one for one in traces if any(one in content for content in contents)}
+
+    with SqliteLedger(tmp_path / "ledger.db") as ledger:
+        ledger.append_predictions(answered(one, subject=digest_user(one)) for one in (person, "b"))
+        ledger.flush_archive()
+        (file,) = admin.list_objects_v2(Bucket="lake", Prefix="a/date=")["Contents"]
+        archived = admin.get_object(Bucket="lake", Key=file["Key"])["Body"].read()
+        traces = {person.encode(), b"qznote", archived}
+        assert search_disk() == traces
+        assert ledger.erase_subjects([person]).counts["archived_predictions"] == 1
+    admin.delete_object(Bucket="lake", Key="step/rows.csv")
+    eventually(lambda: search_disk() == set(), within=30, every=1)
 
 
 def test_neither_a_model_server_nor_a_step_can_change_a_package(clients) -> None:
