@@ -2,8 +2,10 @@
 
 import hashlib
 import sqlite3
+import subprocess
 from contextlib import closing
 from dataclasses import replace
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -18,6 +20,7 @@ from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
 from support.ledger.outcomes import paired_outcomes, paired_segments
+from support.ledger.postgres_server import postgres, programs
 from support.ledger.rows import answered, happened, queued, served, truth
 from support.ledger.world import Hands, new_database
 
@@ -207,6 +210,38 @@ def test_a_purged_file_has_no_trace_of_the_subject(tmp_path):
     assert list_traces("of-bob", BOB) == [True, True, True, False, False]
 
 
+@pytest.mark.integration
+def test_postgres_keeps_no_value_in_a_dump_or_after_the_documented_rewrite():
+    values = {one.encode() for one in (ANN, "of-ann", "qzlabel", "qzlabeller", "qznote")}
+    with postgres(wal_recycle="off") as server, PostgresLedger(url := server.database()) as ledger:
+        dsn, classes = url.replace("+psycopg", ""), ("1", "other")
+        ledger.declare_targets(
+            [Target(deployment="churn", revision=STABLE, classes=classes, are_texts=True)]
+        )
+        ledger.append_predictions([answered("of-ann-2", subject=digest_user(ANN))])
+        record_inputs(ledger, "churn", {"note": ["qznote"]}, ids=["of-ann-2"], revision=STABLE)
+        ledger.append_labels([truth("of-ann-2", "qzlabel", by="qzlabeller")])
+        visit(ledger, "of-ann", ANN)
+        visit(ledger, "of-bob", BOB)
+
+        def search_dump():
+            dump = subprocess.check_output([programs() / "pg_dump", dsn])
+            return {one for one in values if one in dump or one.hex().encode() in dump}
+
+        def search_files(*statements):
+            with psycopg.connect(dsn, autocommit=True) as raw:
+                for one in (*statements, "SELECT pg_switch_wal()", "CHECKPOINT"):
+                    raw.execute(one)
+            files = filter(Path.is_file, server.folder.rglob("*"))
+            return {one for text in map(Path.read_bytes, files) for one in values if one in text}
+
+        assert search_dump() == search_files() == values
+        ledger.erase_subjects([ANN])
+        assert search_dump() == set()
+        assert search_files("VACUUM"), "the receipt could promise more"
+        assert search_files("VACUUM FULL") == set()
+
+
 def count_users(ledger, clock, since):
     clock.turn(600)
     query = CohortOutcomesQuery(
@@ -260,7 +295,8 @@ def test_secrets_stay_out_of_the_database_and_can_be_rotated():
         visit(ledger, "before", ANN)
         ledger.erase_subjects([BOB])
     with PostgresLedger(url, clock=clock, secrets=["second"]) as ledger:
-        assert len(ledger.erase_subjects([ANN], dry_run=True).lost_keys) == 1
+        with pytest.raises(StoreError, match="SLUICE_LEDGER_SUBJECT_KEYS"):
+            ledger.erase_subjects([ANN], dry_run=True)
         with pytest.raises(LedgerError, match="SLUICE_LEDGER_SUBJECT_KEYS"):
             ledger.read_erasures()
     with PostgresLedger(url, clock=clock, secrets=["second", "first"]) as ledger:
@@ -269,7 +305,44 @@ def test_secrets_stay_out_of_the_database_and_can_be_rotated():
         assert count_users(ledger, clock, since) == 1
         assert (ledger.erase_subjects([ANN]).lost_keys, list_requests(ledger)) == ((), set())
     with psycopg.connect(url.replace("+psycopg", "")) as raw:
-        assert raw.execute("SELECT key_hex FROM subject_key").fetchall() == [(None,), (None,)]
+        assert set(raw.execute("SELECT key_hex FROM subject_key")) == {(None,)}
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("secrets", [[], ["second"]])
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_erased_records_cannot_return_while_their_key_is_missing(secrets, is_listed):
+    url = new_database()
+    with PostgresLedger(url, secrets=["first"]) as ledger:
+        visit(ledger, "erased", ANN)
+        ledger.erase_subjects([ANN])
+        ledger.allow_subjects([] if is_listed else [ANN])  # tombstones remain
+    with PostgresLedger(url, secrets=secrets) as ledger:
+        for write in (
+            lambda: visit(ledger, "later", ANN),
+            lambda: ledger.append_labels([truth("erased")]),
+            lambda: ledger.append_reviews([queued("erased")]),
+        ):
+            with pytest.raises(StoreError, match=r"forget:\w+") as refused:
+                write()
+    with PostgresLedger(url, secrets=["first"]) as ledger:  # the mistake has left nothing behind
+        ledger.append_reviews([queued("erased")])
+        assert (list_requests(ledger), ledger.erase_subjects([BOB]).lost_keys) == (set(), ())
+    forget = next(one for one in str(refused.value).split() if one.startswith("forget:"))
+    with PostgresLedger(url, secrets=[*secrets, forget]) as ledger:
+        visit(ledger, "other", "other")
+        assert (list_requests(ledger), BOB in ledger.read_erasures()) == ({"other"}, False)
+
+
+@pytest.mark.integration
+def test_a_lost_key_that_no_erasure_has_used_stops_no_writer():
+    with PostgresLedger(url := new_database(), secrets=["first"]) as ledger:
+        visit(ledger, "before", BOB)
+    with PostgresLedger(url, secrets=["second"]) as ledger:
+        visit(ledger, "erased", ANN)
+        assert len(ledger.erase_subjects([ANN]).lost_keys) == 1
+        visit(ledger, "after", BOB)
+        assert list_requests(ledger) == {"before", "after"}
 
 
 def test_the_report_of_many_subjects_covers_all_their_transactions(ledger):

@@ -179,7 +179,7 @@ def read_list(execute: Execute, secrets: Sequence[str]) -> ErasureList:
     keys, digests = load_keys(execute, secrets, may_write=False), defaultdict(set)
     for fingerprint, digest in execute(_LIST, {}):
         digests[fingerprint].add(digest)
-    if lost := sorted(digests.keys() & keys.lost):
+    if lost := sorted(digests.keys() & keys.required):
         raise build_missing_key_error("the erasure list", lost[0])
     return ErasureList(
         {key: frozenset(digests[name_key(key)]) for key in keys.available},

@@ -30,7 +30,7 @@ from sluice_ledger.input_index import InputIndex, Places
 from sluice_ledger.namespaces import SEPARATOR, KeyResolver
 from sluice_ledger.records import SHARED, Prediction
 from sluice_ledger.snapshot import Execute, Rows
-from sluice_ledger.subject_keys import SubjectKeys, load_keys
+from sluice_ledger.subject_keys import SubjectKeys, load_keys, mark_erasing
 
 Answers = dict[RowKey, dict[str, Answer]]
 
@@ -163,14 +163,16 @@ class SubjectIndex(ABC):
         """Return those of the unkeyed digests that are on the erasure list."""
         if not (unkeyed and self._has_rows("erased_subject")):
             return set()
-        keyed = {digest: one for one in unkeyed for digest in self.keys.list_digests(one)}
+        keys = self.keys.require_all()
+        keyed = {digest: one for one in unkeyed for digest in keys.list_digests(one)}
         return {keyed[digest] for (digest,) in self.run(_LISTED, keyed)}
 
     def find_erased(self, requests: Collection[str]) -> dict[str, set[int]]:
         """Return the erased rows of those requests that have any."""
         found: dict[str, set[int]] = {}
         if requests and self.has_tombstones:
-            named = {digest: one for one in requests for digest in self.keys.list_marks(one)}
+            keys = self.keys.require_all()
+            named = {digest: one for one in requests for digest in keys.list_marks(one)}
             for digest, row in self.run(_ERASED, named):
                 found.setdefault(named[digest], set()).add(row)
         return found
@@ -196,6 +198,8 @@ class SubjectIndex(ABC):
         for gone, since in ((rows, self.day), (reviewed, date.max)):
             tombstones = {(self.keys.digest(sha256_digest(one)), row) for one, row in gone}
             self.run(_TOMBSTONES, tombstones, day=since.isoformat())
+        if rows:
+            mark_erasing(self.execute, self.keys)
         self.has_tombstones = True
         self._write_waiting(_drop_waiting_pairs(answers, labelled))
         return Counter(

@@ -2,7 +2,8 @@
 
 `subject_key` lists every key that the ledger has used. A ledger generates one and stores it there.
 If the service is given secrets, the table has only their fingerprints, so that a dump cannot be
-searched for a known subject. Writers use one key, and lookups use all of them.
+searched for a known subject. Writers use one key, and lookups use all of them. Without a key that
+an erasure has used, the ledger cannot recognize what was erased, so it refuses new records.
 """
 
 import hashlib
@@ -11,16 +12,22 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
 from secrets import token_bytes
+from typing import Self
 
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from sluice_ledger.batch import sha256_digest
 from sluice_ledger.erasure import KEY_BYTES, apply_key, name_key
-from sluice_ledger.errors import LedgerError
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.snapshot import Execute
 
 UNKEYED = "unkeyed"
 """A migration adds this fingerprint if `visit` has unkeyed digests. It expires with them."""
+_FORGET = "forget:"
+"""Followed by a fingerprint, this entry of the secrets declares a key as lost for good."""
+_ERASING = "erasing:"
+"""Followed by a fingerprint, this row of `subject_key` shows that tombstones have that key."""
+_LISTING = "SELECT DISTINCT fingerprint FROM erased_subject"
 _ENCRYPTED = "aes-siv:"
 _KEYS = "SELECT fingerprint, key_hex FROM subject_key ORDER BY number"
 _ADD = """
@@ -39,7 +46,24 @@ class SubjectKeys:
     """The first one is used for new digests."""
     lost: tuple[str, ...]
     """The fingerprints of the secrets that the service was once given, but is not given now."""
+    required: tuple[str, ...]
+    """Those of `lost` that an erasure has used, unless they are declared as lost for good."""
     has_unkeyed_visits: bool
+
+    def require_all(self) -> Self:
+        """Return these keys, for a check against the erasure list or the tombstones.
+
+        Raises:
+            StoreError: Such a check needs a lost key. Writers keep their records, and retry.
+        """
+        for fingerprint in self.required:
+            raise StoreError(
+                f"cannot recognize erased subjects without the subject key {fingerprint}",
+                hint="add its secret to SLUICE_LEDGER_SUBJECT_KEYS, or, if it is gone, add"
+                f" {_FORGET}{fingerprint} and repeat every erasure",
+                code="SubjectKeyMissing",
+            )
+        return self
 
     def digest(self, unkeyed: bytes) -> bytes:
         """Return the digest under which a subject is stored now."""
@@ -89,7 +113,9 @@ def _derive_cipher(key: bytes) -> AESSIV:
 
 def load_keys(execute: Execute, secrets: Sequence[str], *, may_write: bool) -> SubjectKeys:
     """Return the keys. With the writer lock, also record the current one, which may be new."""
-    given = [hashlib.sha256(one.encode()).digest() for one in secrets]
+    given = [
+        hashlib.sha256(one.encode()).digest() for one in secrets if not one.startswith(_FORGET)
+    ]
     rows = {fingerprint: secret for fingerprint, secret in execute(_KEYS, {})}  # noqa: C416 - rows
     stored = [bytes.fromhex(secret) for secret in rows.values() if secret]
     if may_write and given and rows.get(name_key(given[0]), True):
@@ -99,9 +125,15 @@ def load_keys(execute: Execute, secrets: Sequence[str], *, may_write: bool) -> S
         stored = [token_bytes(KEY_BYTES)]
         add_key(execute, stored[0], is_stored=True)
     available = tuple(dict.fromkeys(given + stored))
+    marks = {one for one in rows if one.startswith(_ERASING)}
+    lost = sorted(rows.keys() - {UNKEYED, *marks, *map(name_key, available)})
+    marks |= {_ERASING + one for (one,) in execute(_LISTING, {})} if lost else set()
     return SubjectKeys(
         available=available,
-        lost=tuple(sorted(rows.keys() - {UNKEYED, *map(name_key, available)})),
+        lost=tuple(lost),
+        required=tuple(
+            one for one in lost if _ERASING + one in marks and _FORGET + one not in secrets
+        ),
         has_unkeyed_visits=UNKEYED in rows,
     )
 
@@ -109,4 +141,10 @@ def load_keys(execute: Execute, secrets: Sequence[str], *, may_write: bool) -> S
 def add_key(execute: Execute, key: bytes, *, is_stored: bool = False) -> None:
     """Record a key, unless its fingerprint is already listed."""
     values = {"fingerprint": name_key(key), "secret": key.hex() if is_stored else None}
+    execute(_ADD, {"day": date.max.isoformat(), **values})
+
+
+def mark_erasing(execute: Execute, keys: SubjectKeys) -> None:
+    """Record that tombstones are made with the current key."""
+    values = {"fingerprint": _ERASING + name_key(keys.available[0]), "secret": None}
     execute(_ADD, {"day": date.max.isoformat(), **values})

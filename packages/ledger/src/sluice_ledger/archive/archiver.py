@@ -22,7 +22,7 @@ from sluice_ledger.archive_status import LOST_FILES
 from sluice_ledger.batch import ALL_ROWS, sha256_digest
 from sluice_ledger.errors import StoreError
 from sluice_ledger.subject_index import SubjectIndex
-from sluice_ledger.subject_keys import SubjectKeys
+from sluice_ledger.subject_keys import SubjectKeys, mark_erasing
 
 FILE_ROWS: Final = 200_000
 FILE_BYTES: Final = 32 << 20
@@ -213,6 +213,7 @@ class Archiver:
 
     def _load_keys(self) -> SubjectKeys:
         with self._begin_subjects() as index:
+            mark_erasing(index.execute, index.keys.require_all())
             return index.keys
 
     def _erase_listed(self, table: pa.Table, namespace: str) -> None:

@@ -351,7 +351,7 @@ class ClusterInstallation(Installation):
     @override
     def list_unerasable(self) -> tuple[str, ...]:
         return (
-            "PostgreSQL's deleted rows until it vacuums them, and its WAL archives",
+            "deleted rows in PostgreSQL's files until you run VACUUM FULL, and in its WAL",
             "deleted objects on the bundled object store's disk, for up to 30 minutes",
             "the spools of model servers, until the ledger receives and discards their records",
             "reasons in the logs of the operator and the monitor, until you delete those logs",
