@@ -1,6 +1,7 @@
 """Erased subjects, masks and pseudonyms in `ingest`."""
 
 import hmac
+from concurrent.futures import ThreadPoolExecutor
 
 import pandas as pd
 import pytest
@@ -173,6 +174,18 @@ def test_a_workspace_remembers_the_list_of_another_state_directory(tmp_path):
     home.rename(tmp_path / "moved")
     with pytest.raises(ProjectError, match="its erasure list is gone"):
         list_ledgers(tmp_path, tmp_path / "work")
+
+
+def test_concurrent_erasures_do_not_make_a_workspace_forget_a_list(tmp_path):
+    homes = [tmp_path / str(number) for number in range(16)]
+    for home in homes:
+        home.mkdir()
+        (home / "ledger.db").touch()
+    with ThreadPoolExecutor(len(homes)) as pool:
+        list(pool.map(lambda home: record_home(tmp_path / "work", home), homes))
+
+    found = list_ledgers(tmp_path, tmp_path / "work")
+    assert all(any(f"{home}/" in url for url in found) for home in homes)
 
 
 def test_a_table_with_only_erased_subjects_is_refused(tmp_path):

@@ -6,7 +6,6 @@ from typing import Final
 
 from sluice_ledger.erasure_files import find_local_list
 from sluice_ledger.url import sqlite_url
-from sluice_package.atomic_write import write_atomically
 
 from sluice_components.errors import ProjectError
 
@@ -19,8 +18,11 @@ def record_home(workspace: Path, home: Path) -> None:
     if not _has_list(home):
         return
     line = os.path.relpath(home.resolve(), workspace.resolve())
-    lines = dict.fromkeys([*_read_record(workspace), line])
-    write_atomically(workspace / _RECORD, os.fsencode("\n".join(lines) + "\n"))
+    if line not in _read_record(workspace):
+        (file := workspace / _RECORD).parent.mkdir(parents=True, exist_ok=True)
+        with file.open("ab", buffering=0) as record:  # a rewrite could lose another command's line
+            record.write(os.fsencode(f"\n{line}\n"))
+            os.fsync(record.fileno())
 
 
 def list_ledgers(base: Path, workspace: Path | None, home: Path | None = None) -> tuple[str, ...]:
