@@ -246,14 +246,6 @@ def require_aliases(uri: str) -> Iterator[None]:
         ) from error
 
 
-def version_by_digest(client: Any, name: str, digest: str) -> RegisteredVersion | None:
-    """Return the version with this package digest, or None if it was never registered."""
-    chosen = f"name='{name}' and tag.`{DIGEST_TAG}` = '{digest}'"
-    # A copy has the tags of the original, which is the older version.
-    found = client.search_model_versions(chosen, max_results=1, order_by=["version_number ASC"])
-    return _to_version(client, found[0]) if found else None
-
-
 def versions_with_digest(client: Any, digest: str) -> list[RegisteredVersion]:
     """Return the versions of all models that have this package digest."""
     found = client.search_model_versions(f"tag.`{DIGEST_TAG}` = '{digest}'")

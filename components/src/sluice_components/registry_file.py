@@ -7,11 +7,19 @@ Source: `mlflow/store/model_registry/sqlalchemy_store.py` of MLflow 3.17.
 """
 
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing
+from functools import cache
 from typing import Any, Final
 
 from sluice_components.moved_registry import update_paths
-from sluice_components.registry import DIGEST_TAG, RegisteredVersion
+from sluice_components.registry import (
+    DIGEST_TAG,
+    RegisteredVersion,
+    newest_version,
+    version_by_alias,
+    version_by_number,
+)
 from sluice_components.registry_address import find_addresses, find_local_path, sqlite_file
 
 _MAX_TAG_LENGTH: Final = 5_000
@@ -93,6 +101,16 @@ class RegistryFile:
         rows = self._run(f"SELECT key, value {_TAGS}", name, version)
         return None if rows is None else dict(rows)
 
+    def list_numbers(self, name: str, key: str | None = None, value: str = "") -> list[str] | None:
+        """Return the numbers of a model's versions, or of those with a tag, newest first."""
+        tagged = f"JOIN model_version_tags {_SAME} WHERE key = ? AND value = ? AND"
+        rows = self._run(
+            f"SELECT version FROM model_versions {tagged if key else 'WHERE'} {_EXISTS}"  # noqa: S608 - constants
+            " AND name = ? ORDER BY version DESC",
+            *((key, value, name) if key else (name,)),
+        )
+        return None if rows is None else [str(number) for (number,) in rows]
+
     def _run(self, statement: str, *values: str) -> list[Any] | None:
         if self._file is None:
             return None
@@ -106,6 +124,42 @@ class RegistryFile:
                 return database.execute(statement, values).fetchall()
         except (sqlite3.Error, OSError):  # MLflow explains a missing file or another schema
             return None
+
+
+class LazyClient:
+    """An MLflow client that connects on first use. Its own lookups try the file first."""
+
+    def __init__(self, uri: str, connect: Callable[[], Any]) -> None:
+        self._file, self._connect = RegistryFile(uri), cache(connect)
+
+    def __getattr__(self, name: str) -> Any:
+        """Return an attribute of MLflow's client."""
+        return getattr(self._connect(), name)
+
+    def find_version(self, name: str, number: str) -> RegisteredVersion | None:
+        """Return the version with this number, if it exists."""
+        found = self._file.find_version(name, number)
+        return found or version_by_number(self._connect(), name, number)
+
+    def find_alias(self, name: str, alias: str) -> RegisteredVersion | None:
+        """Return the version with this alias, if there is one."""
+        if (aliases := self._file.list_aliases()) is None:
+            return version_by_alias(self._connect(), name, alias)
+        return self.find_version(name, aliases[name, alias]) if (name, alias) in aliases else None
+
+    def find_newest(self, name: str) -> RegisteredVersion | None:
+        """Return the most recently registered version, if there is one."""
+        if (numbers := self._file.list_numbers(name)) is None:
+            return newest_version(self._connect(), name)
+        return self.find_version(name, numbers[0]) if numbers else None
+
+    def find_tagged(self, name: str, key: str, value: str) -> dict[str, dict[str, str]]:
+        """Return the number and all tags of each version that has this tag, newest first."""
+        if (numbers := self._file.list_numbers(name, key, value)) is not None:
+            return {one: self._file.read_tags(name, one) or {} for one in numbers}
+        chosen = f"name='{name}' and tag.`{key}` = '{value}'"
+        found = self.search_model_versions(chosen, order_by=["version_number DESC"])
+        return {str(one.version): one.tags for one in found}
 
 
 def _to_version(row: tuple[Any, ...]) -> RegisteredVersion | None:

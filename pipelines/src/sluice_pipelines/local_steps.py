@@ -3,6 +3,7 @@
 import contextlib
 import io
 import json
+import logging
 import re
 import signal
 import traceback
@@ -20,7 +21,8 @@ from sluice_pipelines.step_call import FAILURE_MARK, StepCall, Values, describe_
 
 REGISTRY_STEPS: Final = frozenset({"champion", "register"})
 """The steps that load no model and need little memory. A process that trains repeatedly can run
-them itself, and so keep its connection to the registry and MLflow's compiled queries."""
+them itself, and so keep its connection to the registry and MLflow's compiled queries. So does a
+run that has reused all earlier steps."""
 SHORT_PAUSES: Final = (1.0, 3.0)
 """Seconds before each retry while a user is waiting."""
 _WATCHDOG: Final = re.compile(r"Timeout \([\d:.]+\)!")
@@ -54,7 +56,8 @@ class LocalSteps:
 
     def run(self, task: Task, call: StepCall, show: Callable[[str], None]) -> Values | StepFailure:
         """See `Executor`."""
-        if task.name in self._modules.inline_steps:
+        spares_server = self._modules.is_idle and task.name in REGISTRY_STEPS
+        if spares_server or task.name in self._modules.inline_steps:
             return _run_inline(call, show)
         output = _Output(show)
         command = ["sluice_pipelines.step_main", call.encode()]
@@ -94,6 +97,8 @@ class _Output:
 
 def _run_inline(call: StepCall, show: Callable[[str], None]) -> Values | StepFailure:
     printed = io.StringIO()
+    logger, handler = logging.getLogger("sluice_components"), logging.StreamHandler(printed)
+    logger.addHandler(handler)
     try:
         with contextlib.redirect_stdout(printed):
             StepCall.decode(call.encode()).execute()  # the same values as in a child process
@@ -103,6 +108,7 @@ def _run_inline(call: StepCall, show: Callable[[str], None]) -> Values | StepFai
             explain_exception(*describe_exception(error)), is_permanent=not is_outage(error)
         )
     finally:
+        logger.removeHandler(handler)
         for line in printed.getvalue().splitlines():
             show(line)
     return call.read_outputs()

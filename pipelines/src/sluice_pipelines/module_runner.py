@@ -65,8 +65,16 @@ SHARED_LIBRARIES: Final = (
     "sklearn.ensemble",
     "sluice_components.hints",
     "sluice_components.project.load",
+    "sluice_components.ingest.fingerprint",
+    "sluice_pipelines.runner",
 )
 """The modules that the training program needs as well as its steps."""
+_REUSED_BYTES: Final = 31 * 2**20
+"""Once a block of this size was freed, glibc keeps smaller ones for reuse. Otherwise, a fit on a
+wide table maps its histograms again for every tree.
+
+Source: mallopt(3), M_MMAP_THRESHOLD.
+"""
 _CODE_BYTES: Final = 16
 """The buffer size for an exit status in decimal digits."""
 
@@ -88,6 +96,8 @@ class ModuleRunner:
         self._variables = variables
         self._asked = threading.Lock()
         self._is_ready = False
+        self.is_idle = False
+        """Whether the server imports its libraries only once the first module starts."""
         self.inline_steps: frozenset[str] = frozenset()
         """The pipeline steps that the calling process runs itself."""
 
@@ -127,6 +137,9 @@ class ModuleRunner:
         wanted, present = variables or {}, {**_collect_variables(), **(late_variables or {})}
         if self._server is not None and wanted.items() <= self._variables.items():
             with contextlib.suppress(ConnectionError), self._asked:
+                if self.is_idle:
+                    self.is_idle = False
+                    self._server.sendall(b".")
                 self._is_ready = self._is_ready or bool(self._server.recv(1))
                 if self._is_ready:
                     return _ForkedProcess(self._server, [command, present], output)
@@ -202,8 +215,10 @@ def fork_module_runner(
                 target=_serve_in_fork, args=(theirs, ours, variables, libraries)
             )
             server.start()
+        runner = ModuleRunner(ours, variables)
+        runner.is_idle = True  # a run that reuses all steps needs no further library
         try:
-            yield ModuleRunner(ours, variables)
+            yield runner
         finally:
             server.terminate()
             ours.close()
@@ -283,6 +298,7 @@ def _run_request(channel: int, output: int) -> None:
     os.environ.update(variables)
     if (numpy := sys.modules.get("numpy")) is not None:
         numpy.random.seed()  # otherwise all forks draw the same random numbers
+    bytes(_REUSED_BYTES)
     runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
 
 
@@ -312,7 +328,8 @@ def _serve_in_fork(
         for stream in (sys.stdout, sys.stderr):
             os.dup2(quiet.fileno(), stream.fileno())
     try:
-        _read_and_serve(control, libraries)
+        if control.recv(1):
+            _read_and_serve(control, libraries)
     finally:
         atexit._run_exitfuncs()  # noqa: SLF001 - multiprocessing skips exit handlers
 

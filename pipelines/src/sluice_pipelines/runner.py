@@ -161,7 +161,7 @@ def run_local(  # noqa: PLR0913 - all but the project are keyword-only, and half
             ):
                 steps = LocalSteps(used, pauses=pauses)
                 finished = run_graph(graph, parameters, steps, place, on_progress)
-            has_libraries = "validate" in used.inline_steps
+            has_libraries = used.is_idle or "validate" in used.inline_steps
             return build_result(finished, place.reports, None if has_libraries else used)
 
 

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from sluice_components.register.step import champion
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.graph import Graph, Parameter, TaskList
 from sluice_pipelines.local_steps import LocalSteps
@@ -139,6 +140,16 @@ def test_only_outputs_in_this_workspace_are_reused(inline, tmp_path):
 
 
 @pytest.mark.slow
+def test_a_registry_step_does_not_start_an_idle_server(tmp_path, monkeypatch):
+    runner, tasks = ModuleRunner(None, {}), TaskList()
+    runner.is_idle = True
+    monkeypatch.setattr(runner, "start", lambda *_: pytest.fail("started a process"))
+    found = tasks.add(champion, {"tracking_uri": f"sqlite:///{tmp_path}/none.db", "name": "toy"})
+    graph = Graph(name="toy", tasks=tasks.tasks, outputs={"champion": found.returned})
+    finished = run_graph(graph, {}, LocalSteps(runner), Workspace(root=tmp_path))
+    assert finished.outputs == {"champion": ""}
+
+
 def test_local_runs_do_not_import_kubeflow():
     modules = ", ".join(f"sluice_pipelines.{m}" for m in ("runner", "predict_runner", "step_main"))
     code = f"import sys; sys.modules['kfp'] = None; import {modules}"

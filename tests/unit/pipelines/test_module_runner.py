@@ -78,6 +78,21 @@ def test_modules_run_in_forks_of_a_program_as_with_python_m(tmp_path):
     assert done.stderr == ""
 
 
+def test_a_forked_server_imports_its_libraries_only_for_the_first_module(tmp_path):
+    (tmp_path / "library.py").write_text("open('imported', 'w').close()")
+    program = """
+import os, psutil
+from sluice_pipelines.module_runner import fork_module_runner
+with fork_module_runner(shared=[], libraries=["library"]) as runner:
+    (server,) = psutil.Process().children()
+    while server.status() != psutil.STATUS_SLEEPING:
+        os.sched_yield()
+    print(os.path.exists("imported"), runner.run(["this"], len), os.path.exists("imported"))
+"""
+    shown = subprocess.check_output([sys.executable, "-c", program], cwd=tmp_path, timeout=60)
+    assert shown.split() == [b"False", b"0", b"True"]
+
+
 def test_changing_a_variable_read_on_import_starts_a_new_interpreter(runner):
     parents = []
     for variables in ({"OMP_WAIT_POLICY": "passive"}, {"OMP_WAIT_POLICY": "active"}):

@@ -22,8 +22,9 @@ from sluice_components.origins.timeline import DAY, PERIOD_DAYS, Timeline
 from sluice_components.parameter import unpack
 from sluice_components.project.config import Project
 from sluice_components.project.estimator import Estimator
-from sluice_components.registry import CHAMPION, connect, folder_of, version_by_alias
+from sluice_components.registry import CHAMPION, connect, folder_of
 from sluice_components.registry_address import sqlite_file
+from sluice_components.registry_file import LazyClient
 from sluice_components.split_plan import SplitPlan, parse_plan
 
 Plain = dict[str, Any]
@@ -129,7 +130,7 @@ def _read_registered(uri: str, name: str, alias: str) -> History | None:
     if (file := sqlite_file(uri)) and not file.exists():
         return None
     try:
-        version = version_by_alias(connect(uri), name, alias)
+        version = LazyClient(uri, lambda: connect(uri)).find_alias(name, alias)
         package = version and ModelPackage.open(folder_of(version), version.digest or None)
         return read_history(package) if package else None
     except Exception as error:  # noqa: BLE001 - each store has its own exception types

@@ -88,15 +88,17 @@ def record_events(
 
     A workspace keeps its events, because any number of local installations may serve it.
     """
-    from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
-
     store, url = sqlite_file(tracking_uri), os.environ.get(URL_VARIABLE, "")
     try:
         if store is not None:
             EventFolder(store.parent / AUDIT_FOLDER).put(events)
         if url and ((file := find_sqlite_file(url)) is None or file.exists()):
             _append_or_postpone(client, url, name, version, events)
-    except (OSError, LedgerError, MlflowException, ValueError) as error:
+    except Exception as error:
+        from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
+
+        if not isinstance(error, OSError | LedgerError | MlflowException | ValueError):
+            raise
         log.warning("cannot record the run in the audit log: %s", error)
 
 

@@ -4,18 +4,14 @@ A package also records the git commit and the comparison with the champion. Both
 the model does not: after a promotion, the same training run compares the model with itself.
 """
 
-from typing import Any, Final
+from typing import Final
 
 from sluice_package.layout import CARD, LINEAGE, METRICS
 from sluice_package.package import ModelPackage
 
 from sluice_components.environment import digest_json
-from sluice_components.registry import (
-    CHAMPION,
-    RegisteredVersion,
-    version_by_alias,
-    version_by_number,
-)
+from sluice_components.registry import CHAMPION, RegisteredVersion
+from sluice_components.registry_file import LazyClient
 
 MODEL_TAG: Final = "sluice.model"
 _OUTCOME_TAG: Final = "sluice.rollout.outcome"
@@ -29,15 +25,14 @@ def digest_model(package: ModelPackage) -> str:
 
 
 def find_deployed_version(
-    client: Any, name: str, package: ModelPackage
+    client: LazyClient, name: str, package: ModelPackage
 ) -> RegisteredVersion | None:
     """Return the champion if it is the same model, or else the newest match with a rollout."""
-    chosen = f"name='{name}' and tag.`{MODEL_TAG}` = '{digest_model(package)}'"
-    same = client.search_model_versions(chosen, order_by=["version_number DESC"])
+    same = client.find_tagged(name, MODEL_TAG, digest_model(package))
     if not same:
         return None
-    found = version_by_alias(client, name, CHAMPION)
-    if found is None or all(str(one.version) != found.version for one in same):
-        tried = [str(one.version) for one in same if _OUTCOME_TAG in one.tags]
-        found = version_by_number(client, name, tried[0]) if tried else None
+    found = client.find_alias(name, CHAMPION)
+    if found is None or found.version not in same:
+        tried = [number for number, tags in same.items() if _OUTCOME_TAG in tags]
+        found = client.find_version(name, tried[0]) if tried else None
     return found

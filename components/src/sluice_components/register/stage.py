@@ -40,15 +40,14 @@ from sluice_components.register.same_model import MODEL_TAG, digest_model, find_
 from sluice_components.register.signatures import find_signing_key, sign_package, write_signature
 from sluice_components.registry import (
     CHAMPION,
+    DIGEST_TAG,
     KUBEFLOW_POD_TAG,
     Reference,
     RegisteredVersion,
     connect,
-    newest_version,
-    version_by_alias,
-    version_by_digest,
 )
 from sluice_components.registry_address import refuse_catalog, sqlite_file, to_artifact_uri
+from sluice_components.registry_file import LazyClient
 from sluice_components.retry import retry
 from sluice_components.row_use import ROWS_TAG, summarize_rows
 from sluice_components.serving_report import ServingReport
@@ -103,7 +102,7 @@ def _register(
     is_accepted = package.is_imported or read_evaluation(package).accepted
     if is_accepted:
         require_serving_report(package, serving)
-    before = newest_version(client, location.name)
+    before = client.find_newest(location.name)
     version = _find_reusable_version(client, package, location, is_accepted=is_accepted)
     if version is None or (serving and serving.refusals):
         try:
@@ -131,11 +130,13 @@ def _register(
 
 
 def _move_alias(
-    client: Any, location: RegistryLocation, version: RegisteredVersion, newest: str
+    client: LazyClient, location: RegistryLocation, version: RegisteredVersion, newest: str
 ) -> None:
     """Move the alias, unless a later run has registered a version and moved it meanwhile."""
-    current = version_by_alias(client, location.name, location.alias)
-    if current is None or int(current.version) <= int(newest):
+    current = client.find_alias(location.name, location.alias)
+    if current is None or (
+        current.version != version.version and int(current.version) <= int(newest)
+    ):
         client.set_registered_model_alias(location.name, location.alias, version.version)
 
 
@@ -177,14 +178,16 @@ def _is_active(client: Any, run: str) -> bool:
 
 
 def _find_reusable_version(
-    client: Any, package: ModelPackage, location: RegistryLocation, *, is_accepted: bool
+    client: LazyClient, package: ModelPackage, location: RegistryLocation, *, is_accepted: bool
 ) -> RegisteredVersion | None:
     """Return the version that has this model, after repairing its package if necessary."""
     if is_accepted and (deployed := find_deployed_version(client, location.name, package)):
         with suppress(NoIntactCopyError):  # the new package has another evaluation
             _repair(deployed, package, location)
             return deployed
-    if known := version_by_digest(client, location.name, package.digest):
+    # A copy has the tags of the original, which is the older version.
+    same = [*client.find_tagged(location.name, DIGEST_TAG, package.digest)]
+    if known := client.find_version(location.name, same[-1]) if same else None:
         _repair(known, package, location)
     return known
 
@@ -221,16 +224,18 @@ def champion_reference(tracking_uri: str, name: str) -> str:
     """Return a `Reference` to the champion's package as text, or "" if there is no champion."""
     if (file := sqlite_file(tracking_uri)) and not file.exists():
         return ""  # creating a registry takes seconds, and another process is already doing so
-    champion = version_by_alias(_connect_with_retry(tracking_uri), name, CHAMPION)
+    champion = _connect_with_retry(tracking_uri).find_alias(name, CHAMPION)
     if champion is None:
         return ""
     model = f"models:/{name}/{champion.version}"
     return str(Reference(source=champion.source, digest=champion.digest, model=model))
 
 
-def _connect_with_retry(tracking_uri: str) -> Any:
+def _connect_with_retry(tracking_uri: str) -> LazyClient:
     refuse_catalog(tracking_uri)
-    return retry(lambda: connect(tracking_uri), RegistryUnavailableError)
+    return LazyClient(
+        tracking_uri, lambda: retry(lambda: connect(tracking_uri), RegistryUnavailableError)
+    )
 
 
 def _log_and_register(

@@ -2,6 +2,8 @@
 
 import json
 import shutil
+import subprocess
+import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -336,6 +338,21 @@ def test_the_version_set_as_champion_is_returned(trips, shelf):
     set_champion(shelf.tracking_uri, shelf.name, made.version)
     handed_on = Reference.parse(champion_reference(shelf.tracking_uri, shelf.name))
     assert (handed_on.source, handed_on.digest) == (made.source, made.digest)
+
+
+@pytest.mark.parametrize("is_champion", [False, True])
+def test_a_local_registry_is_checked_for_a_known_package_without_mlflow(trips, shelf, is_champion):
+    made = register(trips, shelf)
+    if is_champion:
+        set_champion(shelf.tracking_uri, shelf.name, made.version)
+    program = f"""
+import sys; sys.modules["mlflow"] = None
+from sluice_components.register.stage import champion_reference, register_plain
+print(bool(champion_reference({shelf.tracking_uri!r}, {shelf.name!r})))
+print(register_plain({str(trips)!r}, {asdict(shelf)!r}, "")["source"])
+"""
+    shown = subprocess.check_output([sys.executable, "-c", program], text=True)
+    assert shown.splitlines() == [str(is_champion), made.source]
 
 
 def test_a_file_that_is_not_a_registry_is_reported_immediately(tmp_path):
