@@ -209,7 +209,7 @@ def test_a_bad_candidate_is_rolled_back_with_the_reason(stage):
     assert gate["lower"] > 1
     assert 0 < gate["candidate"]["bad"] < gate["candidate"]["total"]
     assert (gate["stable"]["bad"], "omitted" in run) == (0, False)
-    assert gate["source"] in run_rollout(stage, "explain", "bad").stdout
+    assert gate["source"] in run_rollout(stage, "explain", "bad", "--verbose").stdout
 
 
 def test_a_core_1_candidate_is_evaluated_on_executor_metrics(stage):

@@ -114,7 +114,7 @@ def the_one(decisions: list[dict[str, Any]], reason: str) -> dict[str, Any]:
 
 
 def test_a_rollback_is_explained_with_its_gate_and_its_cause(told):
-    shown = told.sluice("explain", "bad")
+    shown = told.sluice("explain", "bad", "--verbose")
     assert shown.returncode == 0, shown.stderr
     assert told.ends["bad"]["history"][-1]["cause"] in shown.stdout
     assert re.search(r"(errors|slo)\b.*ErrorRate.* bad-\w+", shown.stdout)

@@ -155,6 +155,8 @@ def test_by_default_only_the_rollback_has_evidence_and_only_of_its_cause(tmp_pat
     assert re.findall(r"^  rule '(.*?)'", brief, re.MULTILINE) == ["roll back on harm"]
     assert ("what if" in brief, "--verbose" in brief) == (True, True)
     assert complete.count("  gate errors:") > 1
+    for internal in ("e-value", " e=", "this poll:", r"\w-[0-9a-f]{8}\b"):
+        assert [bool(re.search(internal, one)) for one in (brief, complete)] == [False, True]
 
 
 def test_one_count_less_than_reported_changes_nothing(tmp_path, bad):

@@ -22,7 +22,7 @@ from sluice_cli.options import Output
 from sluice_cli.output import console, err_console, print_json, print_line
 
 ALL_EQUAL = "all match the record"
-_MORE = "To see every gate, add --at NUMBER for one decision, or --verbose for all of them."
+_MORE = "For every gate and its statistics, add --at NUMBER for one decision, or --verbose for all."
 
 
 def replay_attempt(target: Target, name: str, attempt: int, file: Path | None) -> None:

@@ -1,5 +1,6 @@
 """Explains the decisions of one attempt, as text and as JSON."""
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -16,6 +17,7 @@ from sluice_core.types import KpiSums, Pairs, Verdict, Window
 from sluice_judge.explain.result import flatten_explanation
 from sluice_judge.pairs import table
 from sluice_operator.controller.figures import describe_gates
+from sluice_operator.controller.model_names import name_models
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.rules import NAMES_IN_JSON
 
@@ -26,6 +28,8 @@ from sluice.services.rollouts.hypotheses import describe_harm
 from sluice.services.rollouts.verdict_wording import describe_goal, describe_verdicts
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
+_STATISTICS = re.compile(r" \(e-value [^()]*\)|\n    (query|this poll|now)\b.*")
+"""The parts of a decision that a summary omits."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -169,7 +173,8 @@ def format_outcome(record: ReplayedAttempt) -> str:
 
 def format_decision(record: ReplayedAttempt, decision: NumberedDecision) -> tuple[str, str]:
     """Return the title and the text of a decision."""
-    return _format_title(record, decision), "\n".join(_list_lines(record, decision))
+    lines = *_list_lines(record, decision), *_list_difference(record, decision)
+    return _format_title(record, decision), "\n".join(lines)
 
 
 def summarize_decisions(
@@ -177,18 +182,19 @@ def summarize_decisions(
 ) -> Iterator[tuple[str, str]]:
     """Yield the title and the events of each decision, with the evidence for only the main one.
 
-    That is the decision to roll back, or else the last one for which a gate was evaluated.
+    That is the decision to roll back, or else the last one for which a gate was evaluated. The
+    text has no queries or e-values, and names models instead of revisions.
     """
     judged = (one for one in reversed(decisions) if any(list_gates(one.replayed)))
     retreats = (one for one in decisions if _starts_rollback(one.replayed))
     main = next(retreats, None) or next(judged, None)
     for one in decisions:
-        lines = (
-            _list_lines(record, one, _select_main_gates(one.replayed))
-            if one is main
-            else (*_list_events(one.replayed), *_list_difference(record, one))
-        )
-        yield _format_title(record, one), "\n".join(lines)
+        gates = _select_main_gates(one.replayed) if one is main else None
+        lines = _list_events(one.replayed) if gates is None else _list_lines(record, one, gates)
+        text = _STATISTICS.sub("", "\n".join(lines))
+        for revision, model in name_models(one.replayed.decision.status).items():
+            text = text.replace(revision, model)
+        yield _format_title(record, one), "\n".join((text, *_list_difference(record, one)))
 
 
 def _starts_rollback(replayed: ReplayedDecision) -> bool:
@@ -250,7 +256,6 @@ def _list_lines(
     changes = list(find_counterfactuals(replayed))
     for change in changes:
         yield f"  what if: {change}"
-    yield from _list_difference(record, decision)
 
 
 def _list_difference(record: ReplayedAttempt, decision: NumberedDecision) -> Iterator[str]:
