@@ -40,7 +40,7 @@ class PairingChecks:
     def explain(self, ledger: Ledger, name: str, gate: GateQuery, window: Window) -> Window:
         """Return the window, with the cause if labels arrive but do not pair."""
         needs_pairs = gate.comparison == Comparison.PAIRED and gate.metric in TALLY_METRICS
-        if not (needs_pairs and (gate.only_copies or gate.is_split)):
+        if not (needs_pairs and gate.is_mirrored and (gate.only_copies or gate.is_split)):
             return window
         attempt = self._find_attempt(name, gate, window)
         attempt.is_paired |= _has_labelled_pairs(window)

@@ -64,6 +64,9 @@ def build_queries(
     paired = (gate.name for gate in awaited if build_tally_query(gate, status))
     is_shadow = status.mirror or (status.interruption and status.interruption.mirror)
     checking = next(paired, "") if is_shadow and get_relayed(status.candidate) else ""
+    is_backtesting = status.on_trial and any(
+        one.backtest for one in spec.strategy.plan[status.step :][:1]
+    )
     errors = (gate for gate in spec.gates if checking and gate.metric is Metric.ERROR_RATE)
     copies = max((get_gate_state(one, status).evidence.samples for one in errors), default=0)
     return tuple(
@@ -93,7 +96,7 @@ def build_queries(
             since=since,
             until=status.scoring.shadow_end if status.scoring and status.is_following else None,
             copies=copies if gate.name == checking else None,
-            is_mirrored=gate.name != checking or bool(status.mirror),
+            is_mirrored=bool(status.mirror) or not (is_backtesting or gate.name == checking),
             checks_stable=choose_stable_check(spec, status, gate),
             objective=get_objective(gate, status) if needs_checks(status, gate) else None,
             review=reviews.get(gate.name),

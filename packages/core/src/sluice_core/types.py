@@ -367,7 +367,7 @@ class GateQuery:
     )
     """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
     is_mirrored: Annotated[bool, Field(exclude_if=bool)] = field(default=True, repr=False)
-    """With `copies`: False while an outage has paused the shadow, so that no pairs are missing."""
+    """False if no pairs are expected: in a backtest step or, with `copies`, during an outage."""
     checks_stable: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
     """`predictions` or `scores`, if the source must test those of stable against the labels. With
     these or with `both`, it also tests whether the labels fit either model."""
