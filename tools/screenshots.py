@@ -23,6 +23,7 @@ from PIL import Image
 from rich.console import Console
 from rich.terminal_theme import MONOKAI
 from rich.text import Text
+from sluice_operator.controller.explainer import NOTIFICATION_SECONDS
 
 ASSETS: Final = Path(__file__).resolve().parents[1] / "docs" / "assets"
 SLUICE: Final = Path(sys.executable).with_name("sluice")
@@ -87,6 +88,7 @@ def send_traffic_until_rollback(folder: Path, port: int) -> None:
             write_table(folder / "labels.csv", labels[-100:])
             sluice(folder, "ledger label labels.csv")
             if "RolledBack" in sluice(folder, "rollout list"):
+                time.sleep(NOTIFICATION_SECONDS)  # the explanation follows the rollback
                 return
     sys.exit("The candidate was not rolled back, so there is nothing to show.")
 

@@ -9,10 +9,13 @@ import numpy as np
 import pytest
 from sluice.services.history.explain import format_outcome
 from sluice.services.history.source import _attempt_from_home
+from sluice.services.installation.target import Target
 from sluice.services.review.queue import ReviewQueue
+from sluice.services.rollout_page.page import read_rollout_page
 from sluice.services.rollouts.view import build_view, list_notes
 from sluice_base.tags import name_weight_tag
 from sluice_cli.main import app
+from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.status import NotificationStatus
 from sluice_core.phase import Phase
@@ -23,6 +26,7 @@ from sluice_ledger.segments import build_segment_key
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
+from sluice_operator.rollout.queries import build_queries
 from sluice_operator.simulation.pair_log import SimulatedPairLog
 from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, truth
@@ -209,6 +213,24 @@ def test_the_follow_up_continues_through_restarts_and_a_failed_attempt(laptop, l
     assert re.search("was promoted .* contradict it.* A user accepted", format_outcome(promotion))
 
 
+def test_labels_in_a_backtest_step_are_not_reported_as_unpaired(laptop, world, ledger):
+    policy = shadow_policy(ACCURACY)
+    policy["strategy"]["steps"].insert(0, {"backtest": {"onInconclusive": "Pause"}})
+    laptop.home.apply(wanted("2", **policy))
+    status = laptop.run(6).status
+    source, cursor = LedgerEvidence(lambda: ledger, world.clock), ""
+    queries = build_queries(apply_defaults(wanted("2", **policy).spec), status)
+    query = next(one for one in queries if one.gate == "quality")
+    for batch in range(4):
+        rows = range(20 * batch, 20 * batch + 20)
+        ledger.append_predictions(answered(f"r{one}", STABLE, "1", deployment=NAME) for one in rows)
+        label(ledger, ["1"] * 80, rows)
+        world.clock.turn(20)
+        (window,) = source.windows(NAME, (replace(query, cursor=cursor),))
+        cursor = window.cursor
+    assert (status.step, window.unpaired) == (0, None)
+
+
 def test_a_canary_without_a_shadow_pauses_on_lost_recall(laptop, world, ledger):
     steps = [{"setWeight": 50}, {"pause": {"duration": "1h"}}]
     gates = [{"name": "shift", "metric": "LabelCoverage", "labels": {"maturity": "9h"}}]
@@ -279,7 +301,7 @@ def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, wor
 
 
 def read_explanation(laptop, reason):
-    """Return the sentence, which a notification and `sluice rollout get` must both have."""
+    """Return the sentence, which a notification, the terminal and the console must have."""
     entry = NotificationStatus(attempt=laptop.status.attempt, reason=reason, message="Found")
     sent = laptop.controller.explainer.add_summary(("default", NAME), entry).message
     laptop.run(2)
@@ -287,6 +309,7 @@ def read_explanation(laptop, reason):
     (stored,) = laptop.home.rollouts.find(NAME)["status"]["explanations"]
     assert (stored["attempt"], sent) == (2, f"Found. {stored['summary']}")
     assert stored["summary"] in " ".join(shown.stdout.split())
+    assert read_rollout_page(Target(home=laptop.home.root), NAME).why.summary == stored["summary"]
     return stored["summary"]
 
 

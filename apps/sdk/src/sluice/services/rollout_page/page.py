@@ -1,6 +1,6 @@
 """Assembles the page of an attempt, for the console and for reports."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
@@ -234,9 +234,18 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         revisions=_list_revisions(view) if is_current and not view.get("logOnly") else (),
         notes=_list_notes(body, view) if "conditions" in view else (),
         history=history,
-        why=find_explanation(body, record.number),
+        why=find_explanation(body, _find_explained(status, undos) if is_current else record.number),
         last_rollback=history[0] if is_later and not record.is_log_only else None,
     )
+
+
+def _find_explained(status: Status, undos: Mapping[int, Mapping[str, str]]) -> int:
+    """Return the attempt that the current headline is about. It can be an earlier promotion."""
+    if status.follow_up and status.is_overturned and (status.going_back or not status.on_trial):
+        return status.follow_up.attempt
+    if undos.get(status.attempt, {}).get("outcome") == "Restored":
+        return max(one for one in undos if one < status.attempt)
+    return status.attempt
 
 
 def _list_notes(body: Object, view: RolloutView) -> list[tuple[str, Plain]]:
