@@ -53,9 +53,10 @@ def importances(
     some, known = inputs.iloc[rows].reset_index(drop=True), predictions.at(rows)
     metric = importance_metric(known)
     whole = measure(metric, known) or 0.0
-    found = []
+    found, repeated = [], pd.concat([some] * REPEATS, ignore_index=True)
     for feature in inputs.columns:
-        losses = [whole - value for value in _shuffled(model, some, known, feature, random, metric)]
+        scored = _shuffled(model, repeated, known, feature, random, metric)
+        losses = [whole - value for value in scored]
         mean, deviation = float(np.mean(losses)), float(np.std(losses))
         varies = all(
             frame[feature].nunique(dropna=False) > 1  # noqa: PD101 - handles missing values
@@ -77,17 +78,17 @@ def draw_rows(rows: int, features: int, random: np.random.Generator) -> NDArray[
 
 def _shuffled(
     model: Any,
-    inputs: pd.DataFrame,
+    repeated: pd.DataFrame,
     known: AnyPredictions,
     feature: Any,
     random: np.random.Generator,
     metric: AnyMetric,
 ) -> Iterator[float]:
-    many = pd.concat([inputs] * REPEATS, ignore_index=True)
-    order = [random.permutation(len(inputs)) for _ in range(REPEATS)]
-    many[feature] = pd.concat([inputs[feature].iloc[rows] for rows in order], ignore_index=True)
+    order = np.concatenate([random.permutation(known.rows) for _ in range(REPEATS)])
+    many = repeated.copy(deep=False)
+    many[feature] = repeated[feature].iloc[order].reset_index(drop=True)
     # predict all repeats at once, because the overhead per call dominates
-    answers = known.at(np.tile(np.arange(len(inputs)), REPEATS))
+    answers = known.at(np.tile(np.arange(known.rows), REPEATS))
     if metric is Metric.ROC_AUC and isinstance(answers, Predictions):
         answers = rank_again(model, many, answers)
     else:

@@ -6,19 +6,20 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.audit.folder import EVENTS, EventFolder
 from sluice_ledger.errors import LedgerError
-from sluice_ledger.interface import Ledger
-from sluice_ledger.url import find_sqlite_file, open_ledger
 from sluice_package.package import ModelPackage
 
 from sluice_components.register.mlflow_run import name_run
 from sluice_components.registry import RegisteredVersion
 from sluice_components.registry_address import sqlite_file
 from sluice_components.workspace import AUDIT_FOLDER
+
+if TYPE_CHECKING:
+    from sluice_ledger.interface import Ledger
 
 URL_VARIABLE: Final = "SLUICE_LEDGER_URL"
 STATE_TAG: Final = "sluice.audit"
@@ -92,7 +93,7 @@ def record_events(
     try:
         if store is not None:
             EventFolder(store.parent / AUDIT_FOLDER).put(events)
-        if url and ((file := find_sqlite_file(url)) is None or file.exists()):
+        if url:
             _append_or_postpone(client, url, name, version, events)
     except Exception as error:
         from mlflow.exceptions import MlflowException  # noqa: PLC0415 - slow to import
@@ -110,6 +111,10 @@ def _append_or_postpone(
     events: Sequence[AuditEvent],
 ) -> None:
     """Append the events and those that earlier runs postponed, or store them in MLflow."""
+    from sluice_ledger.url import find_sqlite_file, open_ledger  # noqa: PLC0415 - slow to import
+
+    if (file := find_sqlite_file(url)) is not None and not file.exists():
+        return
     try:
         with closing(open_ledger(url)) as ledger:
             ledger.append_audit(events)
@@ -122,7 +127,7 @@ def _append_or_postpone(
         log.warning("the next training run will record this one in the audit log: %s", error)
 
 
-def _append_postponed(client: Any, ledger: Ledger, name: str) -> None:
+def _append_postponed(client: Any, ledger: "Ledger", name: str) -> None:
     """Append the postponed events of all versions, and of the refused runs of one model."""
     for earlier in client.search_model_versions(_PENDING):
         ledger.append_audit(EVENTS.validate_json(earlier.tags.get(EVENTS_TAG, "[]")))

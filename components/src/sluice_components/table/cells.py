@@ -165,9 +165,15 @@ def is_date_like(text: pa.ChunkedArray) -> pa.ChunkedArray:
     return pc.or_(_matches(text, rf"^[0-9]{{1,4}}[-./]|{_ISO_BASIC}"), _matches(text, _NAMED))
 
 
+def has_sign(text: pa.ChunkedArray, pattern: str) -> bool:
+    """Return whether a cell matches a pattern that no number with only separators can match."""
+    rest = pc.ascii_ltrim(pc.ascii_ltrim(text, "+-"), "0123456789.,")  # quicker than a pattern
+    return bool(pc.max(pc.binary_length(rest)).as_py() and pc.any(_matches(text, pattern)).as_py())
+
+
 def strip_notation(text: pa.ChunkedArray) -> pa.ChunkedArray:
     """Remove currencies, percent signs and grouping spaces, and write negatives with a minus."""
-    if not pc.any(pc.match_substring_regex(text, ANY_NOTATION)).as_py():
+    if not has_sign(text, ANY_NOTATION):
         return text
     for pattern, plain in NOTATION:
         text = pc.replace_substring_regex(text, pattern, plain)

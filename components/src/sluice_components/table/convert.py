@@ -21,6 +21,7 @@ from sluice_components.table.cells import (
     EXACT_FLOAT,
     DateEvidence,
     NumberEvidence,
+    has_sign,
     strip_notation,
     to_moments,
     to_plain_numbers,
@@ -138,8 +139,7 @@ def _drop_other_units(text: pa.ChunkedArray, written: TableFormat) -> pa.Chunked
     if isinstance(written, SettledFormat):
         unit = written.unit
     else:
-        has_units = pc.any(pc.match_substring_regex(text, ANY_UNIT)).as_py()
-        unit = choose_unit(count_units(text)) if has_units else None
+        unit = choose_unit(count_units(text)) if has_sign(text, ANY_UNIT) else None
     return text if unit is None else pc.if_else(find_other_units(text, unit), None, text)
 
 

@@ -384,7 +384,8 @@ class _Column:
         self.numbers += NumberEvidence.count(cells, counts)
         self._codes += _count_codes(cells, counts)
         self._keep_example(".", r"^[-+]?[1-9][0-9]{0,2}\.[0-9]{3}$", cells)
-        _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
+        if len(self._odd_dates) < _EXAMPLES:
+            _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
         for style in NumberStyle:
             is_ready = written is cells and style is NumberStyle.POINT
             self._add_numbers(style, cells if is_ready else to_plain_numbers(written, style))
@@ -698,6 +699,8 @@ def _are_whole(numbers: pa.ChunkedArray) -> bool:
 
 def _count_codes(cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> int:
     """Count digit strings that a number cannot preserve: leading zeros or too many digits."""
+    if not pc.any(pc.ascii_is_decimal(cells)).as_py():
+        return 0
     is_long = pc.and_(_matches(cells, "^[0-9]{19}$"), pc.greater(cells, str(2**63 - 1)))
     is_code = pc.or_(is_long, _matches(cells, "^0[0-9]+$|^[0-9]{20,}$"))
     return int(pc.sum(pc.if_else(is_code, counts, 0)).as_py() or 0)
