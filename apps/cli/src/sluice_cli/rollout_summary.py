@@ -9,7 +9,7 @@ from sluice.services.messages.wrapping import wrap_command, wrap_text
 from sluice.services.rollouts.gate_line import GateLine, fold_gates
 from sluice.services.rollouts.next_action import NextAction
 from sluice.services.rollouts.summary import RolloutSummary
-from sluice.services.rollouts.view import ROLES, RolloutView, get_desired_weight
+from sluice.services.rollouts.view import RolloutView, list_revision_rows
 
 from sluice_cli.rollout_view import PHASE_STYLES
 
@@ -78,17 +78,11 @@ def _render_gates(gates: Sequence[GateLine], width: int) -> Iterator[Text]:
 
 
 def _list_revisions(view: RolloutView) -> Iterator[str]:
-    observed = view["observed"]
-    for role in (*ROLES, "standby"):
-        if not (name := view.get(role)):
-            continue
-        desired = get_desired_weight(view, role)
-        weight = observed["weights"].get(name, 0) if observed else None
-        mirror = observed["mirror"].get(name) if observed else None
+    for one in list_revision_rows(view):
         facts = (
-            "traffic unknown" if weight is None else f"{weight}% of the traffic",
-            f"{desired}% desired" if weight not in {None, desired} else "",
-            f"{mirror}% mirrored to it" if mirror else "",
-            "" if name in view["ready"] else "not ready",
+            "traffic unknown" if one.observed is None else f"{one.observed}% of the traffic",
+            f"{one.desired}% desired" if one.observed not in {None, one.desired} else "",
+            f"{one.mirrored}% mirrored to it" if one.mirrored else "",
+            "" if one.is_ready else "not ready",
         )
-        yield f"{role}: {view['modelNames'][name]} ({name}), {', '.join(filter(None, facts))}"
+        yield f"{one.role}: {one.model} ({one.name}), {', '.join(filter(None, facts))}"

@@ -7,15 +7,14 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 from sluice.services.rollouts.view import (
-    ROLES,
     SHARE_METRICS,
     RolloutView,
     describe_concern,
     describe_model,
     describe_overturned,
-    get_desired_weight,
     list_awaited_gates,
     list_notes,
+    list_revision_rows,
     name_models,
 )
 
@@ -78,21 +77,15 @@ def _traffic_table(view: RolloutView) -> Table:
     table = Table(box=None, padding=(0, 2, 0, 0))
     for column in ("revision", "model", "role", "desired", "observed", "mirror", "ready"):
         table.add_column(column, style="bold" if column == "revision" else "")
-    observed = view["observed"] or {"weights": {}, "mirror": {}}
-    for role in (*ROLES, "standby"):
-        name = view.get(role)
-        if name is None:
-            continue
-        weight = "?" if view["observed"] is None else f"{observed['weights'].get(name, 0)}%"
-        mirror = observed["mirror"].get(name, 0)
+    for one in list_revision_rows(view):
         table.add_row(
-            name,
-            Text(describe_model(view, name), overflow="fold"),
-            role,
-            f"{get_desired_weight(view, role)}%",
-            weight,
-            f"{mirror}%" if mirror else "",
-            Text("yes", "green") if name in view["ready"] else Text("no", "red"),
+            one.name,
+            Text(describe_model(view, one.name), overflow="fold"),
+            one.role,
+            f"{one.desired}%",
+            "?" if one.observed is None else f"{one.observed}%",
+            f"{one.mirrored}%" if one.mirrored else "",
+            Text("yes", "green") if one.is_ready else Text("no", "red"),
         )
     return table
 

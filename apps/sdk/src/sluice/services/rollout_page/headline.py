@@ -18,14 +18,15 @@ from sluice.services.history.outcome import ENDINGS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
 from sluice.services.rollouts.endings import describe_exposure
-from sluice.services.rollouts.failed_undo import FailedUndo
+from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.holds import Wait
 from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_log_ending, describe_logs
-from sluice.services.rollouts.status import PENDING_MESSAGE, UNATTENDED_TEXT
+from sluice.services.rollouts.status import PENDING_MESSAGE, Snapshot, describe_stop
 from sluice.services.rollouts.view import (
     RolloutView,
     describe_held_change,
     describe_overturned,
+    find_condition,
     name_models,
 )
 
@@ -94,25 +95,18 @@ def describe_stopped(
     if record.ending.get("outcome") in FAILURES:
         ending = describe_ending(record, tiles)
         details.insert(0, " ".join((ending.title, *ending.details[:1])))
-    if record.is_log_only:
-        return Headline("bad", STOPPED_TEXT, details)
-    if view.get("unattended"):
-        return Headline("bad", f"{UNATTENDED_TEXT}.", details)
-    return Headline("bad", "Sluice is not running, so no requests are served.", details)
+    return Headline("bad", STOPPED_TEXT if record.is_log_only else describe_stop(view), details)
 
 
 def describe_status(
-    view: RolloutView,
-    status: Status,
-    wait: Wait,
-    record: AttemptRecord,
-    tiles: Sequence[GateTile],
-    undo: FailedUndo | None = None,
+    snapshot: Snapshot, status: Status, record: AttemptRecord, tiles: Sequence[GateTile]
 ) -> Headline:
-    """Describe the current state of a deployment. `view` has the phase that users see."""
+    """Describe the current state of a deployment. Its view has the phase that users see."""
+    view, wait, undo = snapshot.view, snapshot.wait, find_failed_undo(snapshot.body)
     message = name_models(view, view["message"])
     if view["message"] == PENDING_MESSAGE:
-        stalled = [c["message"] for c in view.get("conditions", ()) if _is_stalled(c)]
+        stall = find_condition(view, "Stalled")
+        stalled = [stall["message"]] if stall.get("status") else []
         earlier = ["The rest of this page shows the status before it."] if status.attempt else []
         return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
     if view.get("logOnly") and status.waiting is None:
@@ -134,10 +128,6 @@ def describe_status(
         if undo and not describe_overturned(view)
         else _describe_other(view, status, describe_ending(record, tiles), tiles)
     )
-
-
-def _is_stalled(condition: dict[str, str]) -> bool:
-    return condition["type"] == "Stalled" and bool(condition["status"])
 
 
 def _describe_trial(

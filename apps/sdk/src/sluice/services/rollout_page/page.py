@@ -40,18 +40,18 @@ from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
-from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import fold_gates, is_starting
 from sluice.services.rollouts.preview import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
 from sluice.services.rollouts.undos import find_undos
 from sluice.services.rollouts.view import (
-    ROLES,
+    RevisionRow,
     RolloutView,
+    find_condition,
     find_explanation,
-    get_desired_weight,
     list_notes,
+    list_revision_rows,
 )
 
 _TONES: Final = {
@@ -99,20 +99,6 @@ class AttemptPage:
     def quiet_gates(self) -> str:
         """The line into which the console folds the gates that decide nothing, if any."""
         return fold_gates(one.line for one in self.tiles if one.is_quiet)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RevisionRow:
-    """A revision that should be running, with its traffic in percent."""
-
-    role: str
-    name: str
-    model: str
-    uri: str
-    desired: int
-    observed: int | None
-    mirrored: int
-    is_ready: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -195,9 +181,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         headline = (
             describe_stopped(view, record, page.tiles)
             if view["phase"] == STOPPED
-            else describe_status(
-                view, status, snapshot.wait, record, page.tiles, find_failed_undo(body)
-            )
+            else describe_status(snapshot, status, record, page.tiles)
         )
     else:
         page = build_attempt_page(record)
@@ -212,9 +196,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     is_later = was_rejected and is_current and history[0]["attempt"] != record.number
     is_live = is_current and view["phase"] != STOPPED
     alerts = _list_alerts(rollouts, body, view) if is_live else []
-    is_alarm = is_live and any(
-        (one["type"], one["reason"]) == (MONITOR_OK, "Alarm") for one in view.get("conditions", ())
-    )
+    is_alarm = is_live and find_condition(view, MONITOR_OK).get("reason") == "Alarm"
     if is_live:
         more = (describe_preview(body), *snapshot.wait.list_details())
         headline = replace(headline, details=[*headline.details, *filter(None, more)])
@@ -231,7 +213,7 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
         attempt=page,
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
-        revisions=_list_revisions(view) if is_current and not view.get("logOnly") else (),
+        revisions=list_revision_rows(view) if is_current and not view.get("logOnly") else (),
         notes=_list_notes(body, view) if "conditions" in view else (),
         history=history,
         why=find_explanation(body, _find_explained(status, undos) if is_current else record.number),
@@ -257,7 +239,7 @@ def _list_notes(body: Object, view: RolloutView) -> list[tuple[str, Plain]]:
 
 def _list_alerts(rollouts: Rollouts, body: Object, view: RolloutView) -> list[Finding]:
     found = [one for one in Inspection(body).check_conditions() if one.topic is Topic.CAPACITY]
-    if any(one["type"] == MONITOR_OK and not one["status"] for one in view.get("conditions", ())):
+    if not find_condition(view, MONITOR_OK).get("status", True):
         with suppress(SluiceError):  # rollout actions must work without access to incidents
             found += [
                 describe_incident(one, rollouts.namespace)
@@ -265,24 +247,6 @@ def _list_alerts(rollouts: Rollouts, body: Object, view: RolloutView) -> list[Fi
                 if one.status.state is not IncidentState.CLOSED
             ]
     return sorted((one for one in found if one.topic <= Topic.CAPACITY), key=lambda one: one.topic)
-
-
-def _list_revisions(view: RolloutView) -> list[RevisionRow]:
-    observed = view.get("observed")
-    return [
-        RevisionRow(
-            role=role,
-            name=name,
-            model=view["modelNames"][name],
-            uri=view["models"][name],
-            desired=get_desired_weight(view, role),
-            observed=observed["weights"].get(name, 0) if observed else None,
-            mirrored=observed["mirror"].get(name, 0) if observed else 0,
-            is_ready=name in view["ready"],
-        )
-        for role in (*ROLES, "standby")
-        if (name := view.get(role))
-    ]
 
 
 def read_attempt(target: Target, name: str, attempt: int) -> AttemptRecord:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from functools import cached_property
 
 from sluice_core.errors import SpecError
 from sluice_core.phase import DEGRADED, IDLE_PHASES, NOT_RECOMMENDED, RECOMMENDED
@@ -18,6 +19,7 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
 from sluice.services.rollouts.countdown import Countdown
 from sluice.services.rollouts.holds import Wait, read_wait
+from sluice.services.rollouts.log_only import STOPPED_TEXT
 from sluice.services.rollouts.routes import Route, list_routes
 from sluice.services.rollouts.view import (
     RolloutView,
@@ -31,35 +33,39 @@ UNATTENDED_TEXT = (
     "Sluice's controller is not running. The gateway keeps serving with the last traffic split, but"
     " nothing is judged or rolled back"
 )
+_NOT_RUNNING = "Sluice is not running, so no requests are served"
 STOPPED = "Stopped"
 """The phase shown for every deployment while the local installation is not running."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class Snapshot:
-    """A deployment as it was read at one moment, with its view."""
+    """A deployment as it was read at one moment. The terminal, the console and waits share it."""
 
     body: Object
     view: RolloutView
 
-    @property
+    @cached_property
     def wait(self) -> Wait:
         """What holds the rollout."""
         return read_wait(self.body.get("status") or {})
 
     @property
+    def is_live(self) -> bool:
+        """Whether a running controller has written this status for the latest spec."""
+        return self.view["phase"] not in {STOPPED, "Pending"} and is_up_to_date(self.body)
+
+    @cached_property
     def countdown(self) -> Countdown:
         """The timers of the rollout. None runs while the status is not current."""
-        is_live = self.view["phase"] not in {STOPPED, "Pending"} and is_up_to_date(self.body)
-        now = datetime.fromisoformat(self.view["at"]) if is_live else datetime.now(UTC)
-        return Countdown(self.wait if is_live else Wait({}, ()), now)
+        if self.is_live:
+            return Countdown(self.wait, datetime.fromisoformat(self.view["at"]))
+        return Countdown(Wait({}, ()), datetime.now(UTC))
 
-    @property
+    @cached_property
     def routes(self) -> list[Route]:
         """The routes to a verdict, fastest first, if the rollout waits for one."""
-        if self.view["phase"] in {STOPPED, "Pending"} or not is_up_to_date(self.body):
-            return []
-        return list_routes(self.body, datetime.fromisoformat(self.view["at"]))
+        return list_routes(self.body, self.countdown.now) if self.is_live else []
 
     @property
     def is_settled(self) -> bool:
@@ -186,7 +192,7 @@ def is_rejected(view: RolloutView) -> bool:
 def _is_reconciling(view: RolloutView) -> bool:
     if view.get("governance", {}).get("changes"):  # they must not prolong a wait for a rollback
         return False
-    return any(one["type"] == "Reconciling" and one["status"] for one in view.get("conditions", ()))
+    return bool(find_condition(view, "Reconciling").get("status"))
 
 
 def _lacks_version(view: RolloutView) -> bool:
@@ -224,11 +230,18 @@ def _add_routes(view: RolloutView, body: Object, target: Target) -> RolloutView:
     return view | {"routes": [one.to_dict(target) for one in routes]} if routes else view
 
 
+def describe_stop(view: RolloutView) -> str:
+    """Return what it means for a deployment that the local installation is not running."""
+    if view.get("unattended"):
+        return f"{UNATTENDED_TEXT}."
+    return STOPPED_TEXT if view.get("logOnly") else f"{_NOT_RUNNING}."
+
+
 def mark_if_stopped(view: RolloutView, target: Target) -> RolloutView:
     """Return the view, marked as stopped if the local installation is not running."""
     if choose_installation(target).is_running():
         return view
-    text = "Sluice is not running, so no requests are served"
+    text = _NOT_RUNNING
     if choose_installation(target).is_unattended() and not view.get("logOnly"):
         text, view = UNATTENDED_TEXT, view | {"unattended": True}
     message = f"{text}; run `sluice up` (last status: {view['message']})"

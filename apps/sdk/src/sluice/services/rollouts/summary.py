@@ -19,15 +19,15 @@ from sluice.services.rollouts.gate_line import (
     find_maturity,
     needs_labels,
 )
-from sluice.services.rollouts.log_only import STOPPED_TEXT, describe_logs
+from sluice.services.rollouts.log_only import describe_logs
 from sluice.services.rollouts.next_action import NextAction, choose_action
 from sluice.services.rollouts.phrases import CAUSES, HARMS
 from sluice.services.rollouts.preview import describe_preview, describe_sign_off
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     STOPPED,
-    UNATTENDED_TEXT,
     Snapshot,
+    describe_stop,
     is_up_to_date,
 )
 from sluice.services.rollouts.view import (
@@ -150,14 +150,8 @@ def _name(revision: Object | None) -> str:
 
 def _list_alerts(snapshot: Snapshot, incidents: Sequence[Object]) -> Iterator[str]:
     view, stable = snapshot.view, _name(snapshot.body["status"].get("stable"))
-    if view.get("unattended"):
-        yield f"{UNATTENDED_TEXT}."
-    elif view["phase"] == STOPPED:
-        yield (
-            STOPPED_TEXT
-            if view.get("logOnly")
-            else "Sluice is not running, so no requests are served."
-        )
+    if view["phase"] == STOPPED:
+        yield describe_stop(view)
     if view["outage"] and view["phase"] != Phase.TERMINATING:
         yield f"Outage: {name_models(view, view['outage'])}"
     if view.get("followUp", {}).get("overturned"):

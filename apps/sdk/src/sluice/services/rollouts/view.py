@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import Hold, HoldKind, build_change_hold
@@ -324,9 +324,40 @@ def describe_model(view: RolloutView, revision: str) -> str:
     return str(uri if parse_version(uri) else view["modelNames"][revision])
 
 
-def get_desired_weight(view: RolloutView, role: str) -> int:
-    """Return the percentage of requests that the revision in a role should serve."""
-    return int({"candidate": view["weight"], "stable": 100 - view["weight"]}.get(role, 0))
+class RevisionRow(NamedTuple):
+    """A revision that should be running, with its traffic in percent."""
+
+    role: str
+    name: str
+    model: str
+    uri: str
+    desired: int
+    observed: int | None
+    """None if the router cannot be read."""
+    mirrored: int
+    is_ready: bool
+
+
+def list_revision_rows(view: RolloutView) -> list[RevisionRow]:
+    """Return the revision in each role."""
+    observed, desired = (
+        view.get("observed"),
+        {"candidate": view["weight"], "stable": 100 - view["weight"]},
+    )
+    return [
+        RevisionRow(
+            role=role,
+            name=name,
+            model=view["modelNames"][name],
+            uri=view["models"][name],
+            desired=desired.get(role, 0),
+            observed=observed["weights"].get(name, 0) if observed else None,
+            mirrored=observed["mirror"].get(name, 0) if observed else 0,
+            is_ready=name in view["ready"],
+        )
+        for role in (*ROLES, "standby")
+        if (name := view.get(role))
+    ]
 
 
 def find_condition(view: RolloutView, kind: str) -> dict[str, Any]:
