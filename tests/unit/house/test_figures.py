@@ -10,15 +10,14 @@ from support.house import ROOT
 _spec = importlib.util.spec_from_file_location("figures", ROOT / "tools" / "figures.py")
 figures = importlib.util.module_from_spec(_spec)
 _spec.loader.exec_module(figures)
+PAGE = "docs/internals/measurements.md"
 
 
 @pytest.fixture
 def house(tmp_path):
     """A repository without any measurements yet."""
     (tmp_path / "docs" / "internals").mkdir(parents=True)
-    (tmp_path / "docs" / "internals" / "figures.md").write_text(
-        f"# Figures\n\n{figures.BEGIN}\n{figures.END}\nThe end.\n"
-    )
+    (tmp_path / PAGE).write_text("")
     return tmp_path
 
 
@@ -29,7 +28,7 @@ def measured(house, file, document):
 
 
 def rows(house):
-    return figures.parts_of((house / "docs" / "internals" / "figures.md").read_text())[1]
+    return figures.read_rows(house / PAGE)
 
 
 def demo(seconds):
@@ -65,11 +64,7 @@ def test_results_are_written_and_kept_when_other_benchmarks_run(house):
     assert "0 of 4,321 requests failed outside a candidate, at most 0 | yes |" in found
     assert "v3: RolledBack, peak weight 10%, first error to weight 0 in 2.5 s | yes |" in found
     assert "| `tools/bench/judge/paired.py` | valid | yes |" in found
-    assert (
-        (house / "docs" / "internals" / "figures.md")
-        .read_text()
-        .endswith(f"{figures.END}\nThe end.\n")
-    )
+    assert (house / PAGE).read_text() == f"{figures.HEAD}\n{found}\n"
 
 
 def test_a_missed_target_is_marked_and_fails(house, capsys):
@@ -96,7 +91,8 @@ def test_a_result_fills_only_the_rows_of_its_command(house):
 
 
 def test_the_page_has_a_row_for_every_command_and_every_command_exists():
-    page = figures.parts_of((ROOT / "docs" / "internals" / "figures.md").read_text())[1]
+    page = rows(ROOT)
+    assert (ROOT / PAGE).read_text() == "\n".join([figures.HEAD, *page, ""])
     for name in figures.SOURCES:
         assert any(row.startswith(f"| `{name}` |") for row in page), name
         assert name.startswith("make ") or (ROOT / name.partition(" on ")[0]).exists()

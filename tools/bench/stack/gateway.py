@@ -9,8 +9,8 @@ when the Pod is ready.
 
 Two models with two replicas each (three on 2.10, as Sluice places them) share an Experiment's
 traffic. Users send 40 requests per second each to Seldon's Envoy and to the gateway. Every Pod is
-killed in turn, and then again after being drained. Writes build/bench/gateway-RELEASE.json, from
-which `tools/figures.py` publishes the results. Exits with 1 if a request through the gateway fails.
+killed in turn, and then again after being drained. Writes build/bench/gateway-RELEASE.json.
+Exits with 1 if a request through the gateway fails.
 """
 
 import json

@@ -17,6 +17,7 @@ from sluice_serving.record_batch import BatchScorer, RecordBatch, ScoredBatch
 from sluice_serving.request_id import RequestIdentity
 
 MAX_SMALL_ROWS = 128
+"""A request with more rows, or more than `MAX_SMALL_VALUES` values, is large."""
 MAX_SMALL_VALUES = 5_000
 """A compiled model validates and predicts this many values in about a millisecond."""
 MAX_WAITING_LARGE = 128

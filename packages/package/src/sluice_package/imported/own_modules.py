@@ -17,6 +17,7 @@ from typing import Final
 from sluice_package.bytecode import find_bytecode
 
 _ACTIVE: Final = threading.RLock()
+"""`sys.modules` is global, so all models that need their modules share this lock in a process."""
 _LOOKUP: Final = re.compile(
     rb"importlib|__import__|pkgutil|pkg_resources|sys\.modules|multiprocessing|ProcessPool"
     rb"|pickle|dill|load_model|(?<!json)(?<!yaml)(?<!_)\.load\(|import .*\bload\b|\b(eval|exec)\("

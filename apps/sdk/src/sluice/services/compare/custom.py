@@ -33,6 +33,7 @@ from sluice.services.compare.options import CompareOptions
 
 Metrics = dict[str, dict[str, float]]
 _PROBED_ROWS, _DRAWS = 200, 400
+"""The rows, the days and the groups are each resampled `_DRAWS` times."""
 _MIN_ROWS, _MIN_UNITS = 100, 7
 _MARGIN: Final = 0.05
 _MAX_REWARDED: Final = 0.25
