@@ -6,7 +6,7 @@ the model does not: after a promotion, the same training run compares the model 
 
 from typing import Final
 
-from sluice_package.layout import CARD, LINEAGE, METRICS
+from sluice_package.layout import CARD, HISTORY, LINEAGE, METRICS
 from sluice_package.package import ModelPackage
 
 from sluice_components.environment import digest_json
@@ -20,7 +20,7 @@ _OUTCOME_TAG: Final = "sluice.rollout.outcome"
 def digest_model(package: ModelPackage) -> str:
     """Return a digest of the model's files, data, code, parameters and environment."""
     files = package.manifest.files
-    kept = {path: files[path] for path in files if path not in {CARD, LINEAGE, METRICS}}
+    kept = {path: files[path] for path in files if path not in {CARD, HISTORY, LINEAGE, METRICS}}
     return digest_json([kept, {**package.lineage, "code": package.lineage["code"]["digest"]}])
 
 

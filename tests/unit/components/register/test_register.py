@@ -404,6 +404,14 @@ def test_a_deployed_model_keeps_its_version_at_another_commit(trips, shelf, tmp_
     assert register(resealed(again), shelf).version == version
 
 
+def test_the_champion_keeps_its_version_when_the_history_names_it(trips, shelf, tmp_path):
+    for recipe in ("none", "own"):
+        folder = shutil.copytree(trips, tmp_path / recipe)
+        (folder / "sluice/history.json").write_text(json.dumps({"champion_recipe": recipe}))
+        assert register(resealed(folder), shelf).version == "1"
+        set_champion(shelf.tracking_uri, shelf.name, "1")
+
+
 def test_the_row_summary_counts_reviewed_rows_separately_and_omits_reviewers():
     reviewed = {"by": {"ann": 7, "bob": 3}, "left_out": {"held out": 2}}
     said = summarize_rows({"training_rows": 1010, "holdout_rows": 200, "reviewed": reviewed})
