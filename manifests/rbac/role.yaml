@@ -127,6 +127,13 @@ rules:
   - list
   - watch
 - apiGroups:
+  - ''
+  resources:
+  - persistentvolumeclaims
+  verbs:
+  - delete
+  - list
+- apiGroups:
   - events.k8s.io
   resources:
   - events

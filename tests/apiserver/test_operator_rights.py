@@ -14,6 +14,7 @@ from sluice_kube.resources import (
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
     SELDON_SERVER,
+    VOLUME_CLAIM,
     Kind,
 )
 from sluice_operator.kube.rbac import PERMISSIONS
@@ -64,6 +65,7 @@ def live(stage: Stage) -> None:
         stage.until(name, is_healthy)
         stage.apply(name, BETTER, **spec)
     on_trial = {name: stage.until(name, is_on_trial)["candidate"]["name"] for name in DEPLOYMENTS}
+    claim_volume(stage, on_trial["with-servers"])
     # an operator that is limited to named namespaces needs these permissions
     stage.start_operator(NAMESPACES=NAMESPACE)
     stage.end_operator(first)
@@ -81,6 +83,13 @@ def live(stage: Stage) -> None:
     for name in DEPLOYMENTS:
         command = ("delete", "modeldeployment", name, "-n", NAMESPACE, "--timeout=60s", "--wait")
         assert stage.plane.kubectl(*command).returncode == 0
+
+
+def claim_volume(stage: Stage, server: str) -> None:
+    """Create the claim that a Server's StatefulSet would create."""
+    metadata = {"name": server, "namespace": NAMESPACE, "labels": {"seldon-server-name": server}}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    stage.cluster.create(VOLUME_CLAIM, {"metadata": metadata, "spec": spec})
 
 
 def scale(stage: Stage) -> None:

@@ -146,6 +146,13 @@
   - list
   - watch
 - apiGroups:
+  - ''
+  resources:
+  - persistentvolumeclaims
+  verbs:
+  - delete
+  - list
+- apiGroups:
   - events.k8s.io
   resources:
   - events

@@ -39,6 +39,7 @@ from sluice_kube.resources import (
     SERVICE,
     STATEFUL_SET,
     VIRTUAL_SERVICE,
+    VOLUME_CLAIM,
     Kind,
 )
 
@@ -78,6 +79,8 @@ PERMISSIONS: tuple[Permission, ...] = (
     Permission(kind=VIRTUAL_SERVICE, verbs=WATCH),
     Permission(kind=AUTOSCALER, verbs=MANAGE),
     Permission(kind=STATEFUL_SET, verbs=WATCH),
+    # Seldon leaves the volumes of a deleted Server behind
+    Permission(kind=VOLUME_CLAIM, verbs=("list", "delete")),
     # only an event reports that a quota rejected a Pod
     Permission(kind=EVENT, verbs=("create", "patch", "list")),
     Permission(kind=LEASE, verbs=("get", "create", "patch", "update"), lease_only=True),

@@ -100,6 +100,9 @@ DISRUPTION_BUDGET = Kind(
 LEASE = Kind(group="coordination.k8s.io", version="v1", kind="Lease", plural="leases")
 NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 POD = Kind(group="", version="v1", kind="Pod", plural="pods")
+VOLUME_CLAIM = Kind(
+    group="", version="v1", kind="PersistentVolumeClaim", plural="persistentvolumeclaims"
+)
 SERVICE = Kind(group="", version="v1", kind="Service", plural="services")
 CONFIG_MAP = Kind(group="", version="v1", kind="ConfigMap", plural="configmaps")
 JOB = Kind(group="batch", version="v1", kind="Job", plural="jobs")

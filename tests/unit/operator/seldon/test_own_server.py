@@ -6,7 +6,7 @@ import pytest
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.governance import compute_policy_digest
 from sluice_core.types import DesiredTraffic
-from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
+from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER, VOLUME_CLAIM
 from sluice_operator.backend.seldon.prune import SERVER_FINALIZER
 from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from support.local.simulated import wanted
@@ -83,6 +83,21 @@ def test_a_server_is_deleted_after_its_model():
     world.run(over, turns=20)
     assert world.names(SELDON_MODEL) == [DEPLOYMENT, ONE.name]
     assert world.names(SELDON_SERVER) == []
+
+
+@pytest.mark.parametrize("stable", [ONE, None], ids=["rollback", "deletion"])
+def test_only_the_volume_claims_of_a_deleted_server_are_deleted(stable):
+    world = SeldonWorld(backend=Backend(isolation=Isolation.SERVER))
+    world.run(ADOPTED)
+    servers = {"first": TWO.name, "second": TWO.name, "shared": "sluice", "database": None}
+    for name, server in servers.items():
+        labels = {"seldon-server-name": server} if server else {}
+        metadata = {"name": name, "namespace": NAMESPACE, "labels": labels}
+        world.cluster.create(VOLUME_CLAIM, {"metadata": metadata})
+    world.run(DesiredTraffic(stable=ONE, candidate=TWO, weight=10, epoch=2))
+    assert len(world.names(VOLUME_CLAIM)) == len(servers)
+    world.run(DesiredTraffic(stable=stable, epoch=3), turns=20)
+    assert world.names(VOLUME_CLAIM) == ["database", "shared"]
 
 
 @pytest.mark.parametrize("stable", [ONE, None], ids=["rollback", "deletion"])

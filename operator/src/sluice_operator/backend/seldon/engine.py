@@ -17,6 +17,7 @@ from sluice_kube.resources import (
     AUTOSCALER,
     SELDON_SERVER,
     STATEFUL_SET,
+    VOLUME_CLAIM,
     Object,
     name_of,
     namespace_of,
@@ -47,6 +48,7 @@ from sluice_operator.backend.seldon.prune import (
     unused_autoscalers,
     unused_objects,
 )
+from sluice_operator.backend.seldon.secrets import POD_LABEL
 from sluice_operator.backend.seldon.version import SeldonVersion
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
@@ -320,10 +322,18 @@ class SeldonEngine:
         return run_all([partial(self._remove, one, now) for one in leaving])
 
     def _remove(self, removal: Removal, now: datetime) -> None:
+        if removal.kind == SELDON_SERVER and removal.marked:  # first, so that a failure is retried
+            self._delete_claims(name_of(removal.body))
         self._writer.remove(removal, now)
         self._has_written = True
         if removal.kind == self._version.traffic:
             self._ports.report.expire(self._target)
+
+    def _delete_claims(self, server: str) -> None:
+        """Delete a Server's volumes, which Seldon would keep. Each lasts until its Pod is gone."""
+        cluster, namespace = self._ports.cluster, self._target.namespace
+        for claim in cluster.list(VOLUME_CLAIM, namespace, selector=f"{POD_LABEL}={server}"):
+            cluster.delete(VOLUME_CLAIM, namespace, name_of(claim))
 
 
 def _ignore_recent_failures(found: Readiness, now: datetime) -> Readiness:
