@@ -200,8 +200,6 @@ def test_a_bad_candidate_is_rolled_back_with_the_reason(stage):
     run = await_run(stage, "bad")
     describe = ("describe", "modeldeployment", "bad", "-n", NAMESPACE)
     eventually(lambda: "RollingBack" in stage.plane.kubectl(*describe).stdout, every=0.5)
-    described = " ".join(stage.plane.kubectl(*describe, "--show-events=false").stdout.split())
-    assert described.count(status["history"][-1]["cause"]) == 1
     retreat = next(entry for entry in run["decisions"] if entry["reason"] == "RollingBack")
     gate = next(gate for gate in retreat["gates"] if gate["verdict"] == "Harm")
     assert gate["source"].startswith("sum by (model_internal, code) (seldon_model_infer_total{")

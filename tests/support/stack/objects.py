@@ -12,7 +12,6 @@ from tempfile import NamedTemporaryFile
 
 import httpx
 from sluice_base.network import accept_legacy_certificates
-from sluice_kube.status_pointers import resolve_pointers
 
 from support.kube.sluice_kinds import CLUSTER_WIDE, PLURALS
 from support.resources import PROCESS_RESOURCES
@@ -31,8 +30,6 @@ def get_object(kind: str, namespace: str, name: str) -> Object:
     if found is None:
         return json.loads(kubectl("get", kind, name, "-n", namespace, "-o", "json"))
     found["metadata"].pop("managedFields", None)
-    if kind == "modeldeployment":
-        resolve_pointers(found.get("status") or {})
     return found
 
 

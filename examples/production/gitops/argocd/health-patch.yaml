@@ -12,8 +12,8 @@ data:
     end
     local message = status.message or ""
 
-    if holds.Stalled then return {status = "Degraded", message = message} end
-    if holds.Paused then return {status = "Suspended", message = message} end
+    if holds.Stalled then return {status = "Degraded", message = holds.Stalled} end
+    if holds.Paused then return {status = "Suspended", message = holds.Paused} end
     if holds.Reconciling then
       if holds.ScalingLimited then message = message .. "; " .. holds.ScalingLimited end
       return {status = "Progressing", message = message}

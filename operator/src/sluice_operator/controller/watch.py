@@ -36,7 +36,6 @@ from sluice_kube.resources import (
     Object,
     format_selector,
 )
-from sluice_kube.status_pointers import resolve_pointers
 from typing_extensions import override
 
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
@@ -97,8 +96,6 @@ def build_registry(
 def _listen(registry: kopf.OperatorRegistry, kind: Kind, on_event: OnEvent) -> None:
     @kopf.on.event(kind.group, kind.version, kind.plural, registry=registry, id=kind.plural)
     async def hand_over(event: Any, **_: Any) -> None:
-        if kind == MODEL_DEPLOYMENT:
-            resolve_pointers(event["object"].get("status") or {})
         on_event(kind, event["type"] or "", event["object"])
 
 

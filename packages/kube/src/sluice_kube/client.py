@@ -43,16 +43,7 @@ from sluice_kube.interface import (
     require_replace_precondition,
 )
 from sluice_kube.list_reader import ListReader
-from sluice_kube.resources import (
-    FIELD_MANAGER,
-    MODEL_DEPLOYMENT,
-    POD,
-    Kind,
-    Object,
-    name_of,
-    namespace_of,
-)
-from sluice_kube.status_pointers import insert_pointers, resolve_pointers
+from sluice_kube.resources import FIELD_MANAGER, POD, Kind, Object, name_of, namespace_of
 from sluice_kube.table import ACCEPT_TABLE, Row, Table, parse_table
 
 LOG = logging.getLogger(__name__)
@@ -254,8 +245,6 @@ class KubernetesClient:
     def replace_status(self, kind: Kind, body: Object) -> Object:
         """See `KubernetesApi`."""
         request = _request_info("replace", kind, body, "status")
-        if kind == MODEL_DEPLOYMENT and body.get("status"):
-            body = {**body, "status": insert_pointers(body["status"])}
         return self._object(
             kind,
             self._write("PUT", request, _with_type_meta(kind, require_replace_precondition(body))),
@@ -519,8 +508,6 @@ class KubernetesClient:
         `managedFields` is half of an object's size, and a write that omits it leaves it unchanged.
         """
         body["metadata"].pop("managedFields", None)
-        if kind == MODEL_DEPLOYMENT:
-            resolve_pointers(body.get("status") or {})
         return _with_type_meta(kind, body)
 
 

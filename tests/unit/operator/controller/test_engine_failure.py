@@ -1,6 +1,5 @@
 """Engine failures: which are retried, which are reported to the user, and which end an attempt."""
 
-import json
 from dataclasses import replace
 
 import pytest
@@ -14,7 +13,6 @@ from sluice_kube.errors import (
     SluiceError,
     UnavailableError,
 )
-from sluice_kube.status_pointers import insert_pointers, resolve_pointers
 from sluice_operator.backend.errors import ModelUnknownError, NameTakenError, StorageUnknownError
 from sluice_operator.controller.intervals import PASSING
 from sluice_operator.rollout.engine_failure import (
@@ -22,7 +20,7 @@ from sluice_operator.rollout.engine_failure import (
     add_engine_failure,
     build_engine_failure,
 )
-from sluice_operator.simulation.behaviour import Behaviour, Traffic
+from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from support.messages import assert_message
 from support.operator.world import CANARY, KEY, OperatorWorld
@@ -199,26 +197,3 @@ def test_a_refusal_that_follows_a_timeout_is_reported(serving):
     serving.world.refusals.clear()
     serving.run(30)
     assert condition(serving, "Stalled")["status"] == "False"
-
-
-@pytest.mark.parametrize("is_first", [True, False])
-@pytest.mark.parametrize("is_unknown", [True, False])
-def test_every_stored_status_has_an_error_once_and_is_read_back_whole(
-    operator, is_first, is_unknown
-):
-    error = f"model.uri {V2}: no such version"
-    if not is_first:
-        operator.apply(V1, **SHORT)
-        operator.run(20)
-    if is_unknown:
-        operator.world.refusals[V2] = ModelUnknownError
-    else:
-        operator.world.behaviours[V2] = Behaviour(broken=error)
-    operator.apply(V2, **SHORT)
-    for _ in range(15):
-        operator.run(1)
-        stored = json.dumps(insert_pointers(operator.status))
-        assert stored.count(error) == (error in json.dumps(operator.status))
-        resolve_pointers(read := json.loads(stored))
-        assert read == operator.status
-    assert json.dumps(operator.status).count(error) > 2

@@ -29,7 +29,6 @@ from sluice_kube.resources import (
     name_of,
     namespace_of,
 )
-from sluice_kube.status_pointers import resolve_pointers
 
 from sluice.services.backup.errors import BackupError
 
@@ -74,7 +73,6 @@ def read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterat
             )
         if (tokens := body["spec"].get("access", {}).get("tokens")) is not None:
             secrets.add((namespace_of(body), TokenSource.model_validate(tokens).secret_name))
-        resolve_pointers(body.get("status") or {})  # a restore changes the message
         yield body
     found = (cluster.get(SECRET, *key) for key in sorted(secrets))
     yield from (dict(secret) for secret in found if secret is not None)
