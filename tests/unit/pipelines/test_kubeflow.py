@@ -84,6 +84,14 @@ def test_the_parallel_steps_of_a_search_are_listed_before_its_final_step(double,
     assert names == ["split", "run-trials", "run-trials-2", "run-trials-10", "tune"]
 
 
+def test_an_own_step_is_listed_without_its_driver_and_attempts(double, kubeflow) -> None:
+    run, own = started(kubeflow), ["step-clean", "check-by-driver"]
+    tasks = [name + end for name in own for end in ("-driver", "-driver(0)", "", "(0)")]
+    double.paint(run, "SUCCEEDED", dict.fromkeys(tasks, "SUCCEEDED"))
+    view = wait_for_run(kubeflow, run, lambda _: None, Course().polling())
+    assert [step.name for step in view.steps] == own
+
+
 def test_a_run_that_fails_names_the_step_the_reason_and_the_page(double, kubeflow) -> None:
     run = started(kubeflow)
     double.paint(run, "FAILED", {"train": ("FAILED", "OOMKilled")}, error="1 task failed")

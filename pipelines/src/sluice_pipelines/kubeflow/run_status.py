@@ -50,7 +50,8 @@ class RunStatus:
 def parse_run(run: Any) -> RunStatus:
     """Convert a run from Kubeflow's client to a `RunStatus`."""
     details = (run.run_details.task_details if run.run_details else None) or ()
-    ours = [task for task in details if _find_step(task.display_name or "") in STEPS]
+    names = {task.display_name for task in details}
+    ours = [task for task in details if _is_step(task.display_name or "", names)]
     errors = [_format_error(task) for task in ours if _message(task) or task.state == "FAILED"]
     if run.error and run.error.message:
         errors.append(str(run.error.message))
@@ -64,6 +65,12 @@ def parse_run(run: Any) -> RunStatus:
         errors=tuple(errors),
         workflow=next(nodes, "").rpartition("-")[0],
     )
+
+
+def _is_step(task: str, names: set[str]) -> bool:
+    """Kubeflow adds `TASK-driver` and the attempts `TASK(0)`. An own task can end in `-driver`."""
+    is_driver = task.endswith("-driver") and f"{task}-driver" not in names
+    return not is_driver and not task.endswith(")") and _find_step(task) in STEPS
 
 
 def _format_error(task: Any) -> str:
