@@ -78,7 +78,7 @@ def test_the_run_shows_the_report_the_metrics_and_the_plots(trained):
     outputs = json.loads(form.find_output(TRAINING, "executor_output.json").read_text())
     shown = {name: one["artifacts"][0]["metadata"] for name, one in outputs["artifacts"].items()}
     assert shown["metrics"]["roc_auc"] > 0.9
-    assert shown["plots"].keys() == {"confusionMatrix", "confidenceMetrics"}
+    assert shown["visualizations"].keys() == {"confusionMatrix", "confidenceMetrics"}
     assert "breast-cancer: evaluation" in form.find_output(TRAINING, "report").read_text()
 
 

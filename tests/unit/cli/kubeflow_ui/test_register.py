@@ -94,6 +94,10 @@ def test_the_graph_is_small_and_has_one_task_for_each_stage(training):
     }
     nodes, edges = len(tasks) + artifacts, artifacts + inputs + sum(map(len, after.values()))
     assert (nodes, edges, 1 + 2 * len(tasks)) == (14, 19, 9)
+    # Without these two, Kubeflow's layout puts the last task behind the minimap.
+    outputs = spec["components"]["comp-train-and-evaluate"]["outputDefinitions"]["artifacts"]
+    assert sorted(outputs) == ["metrics", "package", "report", "visualizations"]
+    assert list(tasks["deploy-if-requested"]["inputs"]["parameters"]) == ["deploy"]
 
 
 def test_a_task_gets_the_largest_limits_and_the_total_time_of_its_steps():

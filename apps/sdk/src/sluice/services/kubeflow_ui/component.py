@@ -2,6 +2,9 @@
 
 A form's project is known only at run time, and every task costs two Pods. Each component therefore
 runs several steps of the project's pipeline.
+
+The UI lays out the graph by its edges and the alphabetical order of its artifacts. With other
+names, the last task can end up behind the minimap.
 """
 
 # ruff: noqa: PLC0415, PLR0913, PLR0917 - kfp ships only the body, and the signature is the interface
@@ -58,15 +61,15 @@ def train_and_evaluate(
     tracking_uri: str,
     report: Output[HTML],
     metrics: Output[Metrics],
-    plots: Output[ClassificationMetrics],
+    visualizations: Output[ClassificationMetrics],
     package: Output[Model],
-) -> NamedTuple("Names", [("name", str), ("registered_name", str), ("alias", str)]):  # type: ignore[valid-type]
+) -> NamedTuple("Names", [("registered_name", str), ("alias", str)]):  # type: ignore[valid-type]
     """Train the model, evaluate it on the hold-out, and package it."""
     from collections import namedtuple
 
     from sluice.services.kubeflow_ui.steps import train_model
 
-    names = train_model(data, tracking_uri, report, metrics, plots, package)
+    names = train_model(data, tracking_uri, report, metrics, visualizations, package)
     return namedtuple("Names", names)(**names)  # noqa: PYI024
 
 
@@ -75,14 +78,12 @@ def deploy_if_requested(
     deploy: bool,
     registered: Input[Artifact],
     package: Input[Model],
-    name: str,
-    alias: str,
     summary: Output[Markdown],
 ) -> str:
     """Start a rollout of the registered version if requested, and return the version's URI."""
     from sluice.services.kubeflow_ui.steps import finish_training
 
-    target = {"deploy": deploy, "name": name, "alias": alias}
+    target = {**package.metadata, "deploy": deploy}
     return finish_training(registered.metadata, target, package.path, summary.path)
 
 

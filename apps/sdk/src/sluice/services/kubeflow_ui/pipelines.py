@@ -136,8 +136,6 @@ def build_training_pipeline(site: Site) -> FormPipeline:
             deploy=deploy,
             registered=site.configure("register", registration)["registered"],
             package=trained["package"],
-            name=trained["name"],
-            alias=trained["alias"],
         )
         site.configure("deploy", deployment)
 

@@ -91,7 +91,8 @@ def train_model(
     if "roc_curve" in drawn:
         plots.log_roc_curve(**drawn["roc_curve"])
     alias = project.registration.alias
-    return {"name": project.name, "registered_name": project.registered_name, "alias": alias}
+    package.metadata.update(name=project.name, alias=alias)
+    return {"registered_name": project.registered_name, "alias": alias}
 
 
 def _run_tasks(
