@@ -71,13 +71,6 @@ def reported(body: dict[str, Any]) -> CheckResult:
     return found
 
 
-def test_a_condition_that_points_to_the_status_message_is_reported_with_its_text():
-    body = deployment(Stalled="True")
-    body["status"]["message"] = "churn failed: no such version"
-    body["status"]["conditions"][0]["message"] = "see status.message[14:29]"
-    assert reported(body).message.endswith("Because no such version")
-
-
 def test_conditions_that_need_attention_are_reported():
     found = reported(deployment(Stalled="True", MetricsAvailable="False", Ready="False"))
     stalled, unavailable = found.message.split("; ")

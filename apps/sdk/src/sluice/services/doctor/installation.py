@@ -15,8 +15,7 @@ from typing import Any, NamedTuple
 
 from sluice_core.api.backends import BackendType
 from sluice_core.controller.settings import FILE, MAY_HOLD_PASSWORDS, PREFIX
-from sluice_kube.resources import MODEL_DEPLOYMENT, SELDON_SERVER, Kind
-from sluice_kube.status_pointers import resolve_pointers
+from sluice_kube.resources import SELDON_SERVER, Kind
 from sluice_operator.controller.settings import Settings
 
 from sluice.services.doctor.group import Group
@@ -161,10 +160,7 @@ class Doctor:
     ) -> list[Body]:
         """List a kind in the release's namespace, in another one, or with "" in all."""
         found = self._listed(self.path(kind, namespace), selector, **how).require()
-        items = found.find("items", ())
-        for one in items if kind == MODEL_DEPLOYMENT else ():
-            resolve_pointers(one.get("status") or {})
-        return list(map(Body, items))
+        return list(map(Body, found.find("items", ())))
 
     def list_known(
         self, kind: Kind | str, selector: str = "", namespace: str | None = None
