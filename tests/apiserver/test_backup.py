@@ -18,10 +18,15 @@ from tempfile import TemporaryDirectory
 import pytest
 import yaml
 from sluice.services.backup.catalog import open_backup
-from sluice.services.backup.cluster import CANNOT_CREATE, EMPTY_NAMESPACE, ClusterStore
+from sluice.services.backup.cluster import (
+    CANNOT_CREATE,
+    DURING_BAKE,
+    DURING_ROLLOUT,
+    EMPTY_NAMESPACE,
+    PAGE_SIZE,
+    ClusterStore,
+)
 from sluice.services.backup.repository import open_repository
-from sluice.services.backup.restored_status import DURING_BAKE, DURING_ROLLOUT
-from sluice.services.backup.saved_objects import PAGE_SIZE
 from sluice_cli.backup import CREATED, RESTORED
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import UnavailableError

@@ -1,9 +1,9 @@
 """Later requests for a long list read only its changes, with the user's own rights."""
 
 import pytest
-from sluice.services.installation import kept_lists
+from sluice.services.installation import access as kept_lists
+from sluice.services.installation.access import KeptLists
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.kept_lists import KeptLists
 from sluice.services.installation.target import Target
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, UnavailableError

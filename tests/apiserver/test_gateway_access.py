@@ -24,9 +24,8 @@ from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, SECRET, SELDON_MODEL, SELDON_SERVER, name_of
 from sluice_operator.backend.local.free_ports import PortPool
-from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import HostReader
-from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
+from sluice_operator.controller.gateway.sync import GRACE_SECONDS, Delivery, GatewaySync
 from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 import yaml
-from sluice.services.kubeflow_ui.deployment import Release, connect, deploy_release
+from sluice.services.kubeflow_ui.steps import Release, connect, deploy_release
 from sluice.services.policy.default_policy import build_quality_gate
 from sluice_components import cluster
 from sluice_components.deploy.stage import ModelVersion

@@ -1,5 +1,5 @@
 import pytest
-from sluice_console import slow_reads
+from sluice_console import visit
 from support.console.browser import launch_browser
 
 
@@ -12,4 +12,4 @@ def browser():
 @pytest.fixture(autouse=True)
 def _wait_for_reads(monkeypatch):
     """On a busy machine, a test would otherwise see a page that is still loading."""
-    monkeypatch.setattr(slow_reads, "WAIT_SECONDS", 50)
+    monkeypatch.setattr(visit, "WAIT_SECONDS", 50)

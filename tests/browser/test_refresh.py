@@ -11,7 +11,8 @@ from playwright.sync_api import expect
 from sluice.errors import UnavailableError
 from sluice.services.audit_trail import questions
 from sluice.services.installation.target import Target
-from sluice_console import app, slow_reads
+from sluice_console import app
+from sluice_console import visit as slow_reads
 from sluice_console.problems import RefusalError
 from sluice_console.rendering import load_templates
 from sluice_console.server import serve_console

@@ -9,7 +9,7 @@ from sluice.services.demo.summary import build_summary
 from sluice.services.history.explain import select_decisions
 from sluice.services.history.source import load_attempt
 from sluice.services.installation.target import Target
-from sluice.services.rollout_page.report import write_report
+from sluice.services.rollout_page.page import write_report
 from sluice_console.server import serve_console
 from sluice_core.phase import Phase
 from sluice_operator.local_mode.home import Home

@@ -5,14 +5,14 @@ from collections.abc import Iterator
 
 import pytest
 import yaml
-from sluice_pipelines.kubernetes_config import (
+from sluice_pipelines.settings import STEPS, ClusterSettings
+from sluice_pipelines.to_kubeflow import (
     MLFLOW_SECRETS,
     REGISTRY_STEPS,
     SOURCE_STEPS,
     config_map_keys,
     secret_keys,
 )
-from sluice_pipelines.settings import STEPS, ClusterSettings
 from support.charts.helm import CHARTS, PROFILES, HelmError, Object, named, pods, profile, rendered
 
 ADDRESS = re.compile(r"://(?:[^@/\s]+@)?([a-z0-9][a-z0-9.-]*):(\d+)")

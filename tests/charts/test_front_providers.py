@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
-from sluice_operator.gateway.issuers import COGNITO, ENTRA
+from sluice_operator.gateway.policy import COGNITO, ENTRA
 from support.gateway.front_site import running_proxy, serving_echo
 from support.gateway.provider_tokens import TOKENS, list_expectations
 from support.house import ROOT

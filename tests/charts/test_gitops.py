@@ -7,7 +7,7 @@ from contextlib import chdir
 
 import pytest
 import yaml
-from sluice_operator.backend.seldon.secrets import find_secrets
+from sluice_operator.backend.seldon.v2_status import find_secrets
 from support.charts.gitops_tools import (
     EXAMPLES,
     build_like_flux,

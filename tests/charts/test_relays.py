@@ -15,7 +15,7 @@ from sluice_core.api.server import Server
 from sluice_core.local.process import Process
 from sluice_core.types import DesiredTraffic, Revision
 from sluice_kube.resources import DEPLOYMENT, POD
-from sluice_operator.backend.kubernetes.relays import (
+from sluice_operator.backend.kubernetes.render import (
     ALLOWED_ANNOTATION,
     IMAGE_TEMPLATE,
     URL_TEMPLATE,

@@ -60,7 +60,7 @@ READERS = {
     "sluice-postgresql": {"postgresql", "postgresql-ledger", "postgresql-mlflow"},
 }
 """Secrets as `NAME` or `NAME/KEY`, without the release's name. A compiled pipeline adds variables
-to single steps; see `sluice_pipelines.kubernetes_config`."""
+to single steps; see `sluice_pipelines.to_kubeflow`."""
 
 
 def list_rules(objects, account):

@@ -14,7 +14,7 @@ import yaml
 from packaging.version import Version
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
-from sluice_components.register.same_model import digest_model
+from sluice_components.register.stage import digest_model
 from sluice_components.registry import folder_of
 from sluice_package.package import ModelPackage
 from support.console.client import ConsoleClient, Html

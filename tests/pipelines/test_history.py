@@ -10,8 +10,7 @@ import pytest
 import sluice
 from sklearn.metrics import f1_score, root_mean_squared_error
 from sluice.services.installation.target import Target
-from sluice.services.rehearse.history.files import TABLE
-from sluice.services.rehearse.history.replay import SAVE_DAYS, HistoryOptions, Replay
+from sluice.services.rehearse.history.replay import SAVE_DAYS, TABLE, HistoryOptions, Replay
 from sluice.services.rehearse.policy import read_policy
 from sluice_cli.main import app
 from sluice_core.errors import SpecError

@@ -15,11 +15,11 @@ from sluice import Client
 from sluice.services.impact.completion import list_names
 from sluice.services.impact.graph import build_graph, find_readers
 from sluice.services.impact.models import read_registry
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice_components.project.load import load_project
 from sluice_components.registry import DIGEST_TAG, connect
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_monitor.retraining.fingerprints import take_fingerprints
+from sluice_monitor.retraining.training import take_fingerprints
 from sluice_operator.local_mode.home import Home
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import StepState

@@ -8,7 +8,7 @@ from sluice_cli.main import app
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.engine import EngineSettings
 from sluice_components.project.load import load_project
-from sluice_monitor.retraining.fingerprints import take_fingerprints
+from sluice_monitor.retraining.training import take_fingerprints
 from sluice_package.package import ModelPackage
 from sluice_pipelines.runner import run_local
 from sluice_pipelines.verification import make_again

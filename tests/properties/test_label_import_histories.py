@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from sluice.services.labels.incremental import query_reader, recent_rows, run
+from sluice.services.labels.incremental import readers, run, staging
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.rows import answered, truth
@@ -87,8 +87,8 @@ class History:
 def test_after_each_import_the_ledger_has_the_source_and_later_corrections(
     tmp_path, monkeypatch, seed
 ):
-    monkeypatch.setattr(query_reader, "MAX_RANGES", 2 + seed % 3)
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", (3, 8, 1000)[seed // 3 % 3])
+    monkeypatch.setattr(readers, "MAX_RANGES", 2 + seed % 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", (3, 8, 1000)[seed // 3 % 3])
     file = tmp_path / "warehouse.db"
     source = run.parse_label_source({"path": str(file), "query": "outcome"}, None)
     with SqliteLedger(tmp_path / "ledger.db") as ledger:

@@ -35,7 +35,7 @@ CALLERS = {
     "sluice_components/evaluate/judging.py": "training",
     "sluice_components/backtest/scored_rows.py": "backtest",
     "sluice_components/backtest/selection.py": "backtest",
-    "sluice/services/backtest/new_rows.py": "backtest",
+    "sluice/services/backtest/refit_check.py": "backtest",
     "sluice_serving/recorder.py": "shadow",
     "sluice/services/rehearse/history/installation.py": "shadow",
     "sluice_operator/evidence/label_checks.py": "canary",
@@ -45,7 +45,6 @@ CALLERS = {
     "sluice_streams/scoring/messages.py": "stream",
     "sluice_streams/scoring/recorder.py": "stream",
     "sluice_monitor/revision_reader.py": "monitor",
-    "sluice_monitor/diagnosis_reader.py": "monitor",
 }
 NO_PATH = re.compile(
     r"sluice_judge/|sluice_ledger/(?!server/logs)"  # the intake itself

@@ -7,7 +7,7 @@ import pytest
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.progress_log import list_progress
 from sluice.services.rollouts.summary import summarize_rollout
-from sluice_cli.rollout_summary import render_summary
+from sluice_cli.rollout_view import render_summary
 from support.rollout.screens import list_states
 
 STATISTICS = re.compile(r"e-value|threshold \d|confidence|adjusted ratio|\de[+-]\d|\ds left|None")

@@ -20,7 +20,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_serving.binary_tensors import pack_tensor
+from sluice_serving.tensors import pack_tensor
 from support.eventually import eventually
 from support.messages import assert_message
 from support.models.bomb import Bomb

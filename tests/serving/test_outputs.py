@@ -10,9 +10,9 @@ import pytest
 from mlserver.grpc.converters import ModelInferRequestConverter
 from mlserver.grpc.dataplane_pb2_grpc import GRPCInferenceServiceStub
 from mlserver.types import InferenceRequest
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import Predictions, load_predictor
+from sluice_package.profile import AnswerProfile
 from sluice_serving.output_guard import OutputGuard
 from sluice_serving.output_limits import OutputSpec, build_class_limits, choose_max_share
 from support.eventually import eventually

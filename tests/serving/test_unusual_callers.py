@@ -7,7 +7,7 @@ import socket
 from http.client import HTTPResponse
 
 import pytest
-from sluice_serving.model_threads import shield_quietly
+from sluice_serving.scheduler import shield_quietly
 from support.models.packages import loan_package
 from support.serving.loan_requests import one_loan
 from support.serving.process import Server, running

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from sluice_core.api.default_gates import FAMILY_ALPHA
+from sluice_core.api.defaults import FAMILY_ALPHA
 from sluice_core.api.validation.rule import Rule
 from sluice_core.api.validation.validate import RULES as ADMISSION
 from sluice_operator.rollout.decide import RULES

@@ -1,15 +1,20 @@
-"""Logs the predictions of models that an application serves itself."""
+"""Logs the predictions of models that an application serves itself.
+
+The work runs in a thread that the interpreter's wakeup pipe alerts. A handler alone would not
+run if the signal arrived just before a blocking call, and the pool would wait forever.
+"""
 
 import atexit
 import logging
 import math
 import os
+import signal
 import sys
 import threading
 import time
 import weakref
 from collections import Counter, deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from http import HTTPStatus
@@ -29,11 +34,6 @@ from sluice_client.retries import (
     raise_for_status,
     read_document,
 )
-from sluice_client.termination import (
-    call_after_finalizers,
-    call_on_termination,
-    is_exposed_to_termination,
-)
 
 MAX_BYTES: Final = 32 << 20
 RECORD_OVERHEAD_BYTES: Final = 160
@@ -51,6 +51,8 @@ _EXPOSED: Final = (
 )
 
 _log = logging.getLogger("sluice_client")
+
+_PAUSE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -256,10 +258,10 @@ class PredictionLogger:
             self._is_sending = True
         if not self._has_finalizer and (module := sys.modules.get("multiprocessing.util")):
             module.Finalize(None, _close_all, exitpriority=0)  # its workers skip `atexit`
-            call_after_finalizers(self._wait_for_thread)
+            _call_after_finalizers(self._wait_for_thread)
             self._has_finalizer = True
-        call_on_termination(_close_all)
-        if "exposed" not in self._warned and is_exposed_to_termination():
+        _call_on_termination(_close_all)
+        if "exposed" not in self._warned and _is_exposed_to_termination():
             self._warn("exposed", _EXPOSED)
 
     def _wait_for_thread(self) -> None:
@@ -386,3 +388,65 @@ def _reset_all() -> None:
 
 if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_reset_all)
+
+
+def _call_on_termination(finish: Callable[[], None]) -> None:
+    """Call `finish` before SIGTERM ends a worker, unless the application handles signals itself."""
+    module = sys.modules.get("multiprocessing")
+    if (
+        os.name == "posix"
+        and module
+        and module.parent_process()
+        and threading.current_thread() is threading.main_thread()
+        and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
+    ):
+        _install(finish)
+
+
+def _is_exposed_to_termination() -> bool:
+    """Return whether this is a worker that its pool or parent ends without running any code."""
+    module = sys.modules.get("multiprocessing")
+    is_daemon = module is not None and module.current_process().daemon
+    return bool(is_daemon and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL)
+
+
+def _call_after_finalizers(finish: Callable[[], None]) -> None:
+    """Call `finish` last in a worker, as the application's SIGTERM handler can abort finalizers.
+
+    This is only a second chance, so it does nothing if Python changes the private hook. The public
+    alternative, a thread that waits for the main one, would block code that joins all threads.
+    """
+    module = sys.modules.get("multiprocessing")
+    if module and module.parent_process():
+        with suppress(AttributeError, TypeError, RuntimeError):  # the last if it has already run
+            threading._register_atexit(finish)  # type: ignore[attr-defined]  # noqa: SLF001
+
+
+def _install(finish: Callable[[], None]) -> None:
+    reader, writer = os.pipe()
+    os.set_blocking(writer, False)
+    if (other := signal.set_wakeup_fd(writer)) != -1:
+        signal.set_wakeup_fd(other)
+
+    def pause(*_: object) -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        os.write(writer, bytes([signal.SIGTERM]))  # an event loop may have taken the wakeup pipe
+        time.sleep(_PAUSE_SECONDS)  # not forever, as this thread may hold a lock that is needed
+
+    def watch() -> None:
+        while received := os.read(reader, 64):
+            is_ours = signal.getsignal(signal.SIGTERM) in {pause, signal.SIG_DFL}
+            if signal.SIGTERM in received and is_ours:
+                with suppress(Exception):
+                    finish()
+                os.kill(os.getpid(), signal.SIGTERM)
+                os._exit(128 + signal.SIGTERM)  # reached only if `pause` has not run
+
+    def restore() -> None:
+        if signal.getsignal(signal.SIGTERM) is pause:
+            signal.set_wakeup_fd(-1)
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
+    threading.Thread(target=watch, name="sluice-exit", daemon=True).start()
+    signal.signal(signal.SIGTERM, pause)
+    os.register_at_fork(after_in_child=restore)

@@ -11,7 +11,6 @@ from operator import not_
 from typing import Any, Final, NamedTuple, TypeVar
 
 from pydantic import BaseModel, ConfigDict, Field
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
 from sluice_package.history import History
 from sluice_package.holdout import HoldoutPerformance
@@ -19,6 +18,7 @@ from sluice_package.objective import (
     Objective,
 )
 from sluice_package.portable.output_rule import OutputRule
+from sluice_package.profile import AnswerProfile
 from sluice_package.segments import SegmentColumn
 
 from sluice_components.parameter import pack, unpack

@@ -8,10 +8,10 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_core.loss import RowLoss
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import PredictionInterval
-from sluice_package.holdout_measures import compute_error_losses
+from sluice_package.holdout import compute_error_losses
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
+from sluice_package.profile import AnswerProfile
 
 from sluice_components.errors import ModelError
 from sluice_components.model_inputs import class_text

@@ -1,13 +1,14 @@
 """Completes a stated objective with the facts of a model and its data."""
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from typing import Any
 
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from sluice_core.loss import RowLoss
+from sluice_core.tally import ModelObjective
 from sluice_package.objective import CAP_QUANTILE, CLEAR_MINORITY, Costs, Goal, Objective
 
 from sluice_components.errors import TargetError
@@ -133,3 +134,12 @@ def measure_error_cap(said: RegressionPredictions) -> float | None:
     errors = np.abs(said.truth - said.predicted)
     cap = float(np.quantile(errors, CAP_QUANTILE, method="lower"))
     return cap if 0 < cap < np.inf else None
+
+
+def convert_objective(objective: Objective, *, has_probabilities: bool) -> ModelObjective:
+    """Return the objective of two models, given whether both have probabilities."""
+    known = objective.model_dump(mode="json", include={one.name for one in fields(ModelObjective)})
+    if costs := objective.costs:
+        known["costs"] = costs.false_positive, costs.false_negative
+    known["has_probabilities"] = has_probabilities and objective.positive is not None
+    return ModelObjective(**known)

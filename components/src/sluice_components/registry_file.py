@@ -12,11 +12,11 @@ from contextlib import closing
 from functools import cache
 from typing import Any, Final
 
-from sluice_components.moved_registry import update_paths
 from sluice_components.registry import (
     DIGEST_TAG,
     RegisteredVersion,
     newest_version,
+    update_paths,
     version_by_alias,
     version_by_number,
 )

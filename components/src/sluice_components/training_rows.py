@@ -14,10 +14,10 @@ import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
 from pydantic import BaseModel, ConfigDict, Field, ValidationError
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.layout import TRAINING_HASHES, TRAINING_ROWS
 from sluice_package.package import ModelPackage
 from sluice_package.schema import Column, ColumnType
+from sluice_package.sketch import CategorySketch
 
 from sluice_components.cell_hashes import RowHasher, find_repeated
 from sluice_components.project.config import Project

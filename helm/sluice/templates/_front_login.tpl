@@ -1,5 +1,5 @@
 {{- /* front.loginFilters LOGIN: turn a browser session into a JWT, verify the JWT, and check its claims.
-       sluice_operator/gateway/issuers.py recognizes the same providers for the gateway. */ -}}
+       sluice_operator/gateway/policy.py recognizes the same providers for the gateway. */ -}}
 {{- define "front.loginFilters" -}}
 {{- $audiences := prepend .audiences .clientId | uniq }}
 {{- /* Cognito's access tokens have `client_id` instead of `aud`, so the RBAC filter checks the audience. */}}

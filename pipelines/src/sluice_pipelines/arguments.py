@@ -12,7 +12,7 @@ from sluice_components.project.metrics import Metric, RegressionMetric, ServingM
 from sluice_components.project.split import TemporalSplit
 from sluice_components.project.target import AUTO, Task
 from sluice_components.tune.default_space import build_default_space
-from sluice_features.packaged import identify_view
+from sluice_features.definition import identify_view
 from sluice_package.objective import Goal, infer_quantile
 from sluice_package.portable.output_rule import OutputRule
 

@@ -7,9 +7,9 @@ from typing import Any
 from pydantic import ValidationError
 from sluice_base.text import Text
 from sluice_components.environment import environment, source_digest
+from sluice_components.errors import format_path
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
 from sluice_components.parameter import shorten_names
-from sluice_components.problem import format_path
 from sluice_components.project.config import Project
 from sluice_components.project.features import Features
 from sluice_package.contract import Contract

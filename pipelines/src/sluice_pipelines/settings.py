@@ -14,9 +14,8 @@ import yaml
 from pydantic import AfterValidator, Field, ValidationError, field_validator, model_validator
 from sluice_base.errors import InvalidValueError
 from sluice_components.credentials import find_passwords, has_password, strip_login
-from sluice_components.errors import ProjectError
+from sluice_components.errors import Problem, ProjectError
 from sluice_components.image import IMAGE, require_fixed_image
-from sluice_components.problem import Problem
 from sluice_components.project.field_types import Duration, Section
 from sluice_components.rbac import SERVICE_ACCOUNT
 from sluice_core.yaml_loader import load_yaml_documents

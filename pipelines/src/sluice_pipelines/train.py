@@ -27,7 +27,7 @@ from sluice_components.reviews.step import add_reviews, fingerprint_reviews
 from sluice_components.serving_test.step import serving_test
 from sluice_components.split.step import split
 from sluice_components.train.step import train
-from sluice_components.tune.division import divide_search
+from sluice_components.tune.grid import divide_search
 from sluice_components.tune.step import run_trials, tune
 from sluice_components.validate.step import validate
 

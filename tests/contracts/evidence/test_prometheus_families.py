@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from sluice_operator.controller.engines import ENGINES
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import MetricNames
+from sluice_operator.evidence.prometheus.queries import MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.eventually import eventually

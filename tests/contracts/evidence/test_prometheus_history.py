@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import (
+from sluice_operator.evidence.prometheus.queries import (
     RUNTIME,
     SELDON_V1,
     SELDON_V2,

@@ -14,7 +14,7 @@ from sluice_core.errors import SpecError
 from sluice_core.types import Counters
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.response import PrometheusError
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.eventually import eventually

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from sluice_core.types import Counters, Window
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.eventually import eventually

@@ -6,9 +6,9 @@ from datetime import timedelta
 import pytest
 from prometheus_client import CollectorRegistry
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Deployments
-from sluice_operator.evidence.prometheus import packages
+from sluice_operator.controller.timing import PollIntervals
+from sluice_operator.evidence.prometheus import server_facts
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache
@@ -39,7 +39,9 @@ class ScrapedStage(SimulatedStage):
         """Let the replicas of a revision report these packages."""
         for one in (JUDGED, OTHER):
             PACKAGES.labels("churn", revision, one).set(one in digests)
-        eventually(lambda: packages.read_digests(self.api, {}).get(revision, set()) == set(digests))
+        eventually(
+            lambda: server_facts.read_digests(self.api, {}).get(revision, set()) == set(digests)
+        )
 
     def judge(self, role):
         """Return the name of a revision, once the operator has recorded its package."""
@@ -72,9 +74,9 @@ def api(tmp_path_factory):
 
 @pytest.fixture
 def stage(api, monkeypatch):
-    monkeypatch.setattr(packages, "REFRESH_SECONDS", 0.001)
+    monkeypatch.setattr(server_facts, "REFRESH_SECONDS", 0.001)
     PACKAGES.clear()
-    eventually(lambda: not packages.read_digests(api, {}))
+    eventually(lambda: not server_facts.read_digests(api, {}))
     stage = ScrapedStage(api)
     stage.serving("churn")
     return stage

@@ -8,7 +8,7 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses, fill_gate
 from sluice_judge.update import update
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.eventually import eventually

@@ -9,9 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-from sluice_core.api.fallback import Fallback
-from sluice_core.api.outputs import Outputs
-from sluice_operator.backend.local.envoy_admin import EnvoyAdmin
+from sluice_core.api.serving import Fallback, Outputs
+from sluice_operator.backend.local.envoy import EnvoyAdmin
 from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.gateway.fallback import STATS_TAGS, build_filters, build_route_config
 from support.eventually import eventually

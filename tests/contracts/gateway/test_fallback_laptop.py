@@ -5,7 +5,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback
 from sluice_core.types import Arm, DesiredTraffic, GateQuery
 from sluice_operator.backend.local.envoy_config import GatewaySettings
 from sluice_operator.evidence.envoy import EnvoyEvidence

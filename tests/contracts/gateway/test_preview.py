@@ -7,7 +7,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback
 from sluice_core.types import Arm, GateQuery
 from sluice_operator.backend.local.envoy_config import GatewaySettings
 from sluice_operator.evidence.envoy import EnvoyEvidence

@@ -10,9 +10,8 @@ from itertools import product
 
 import httpx
 import pytest
-from sluice_core.api.access import RateLimits
 from sluice_core.api.backends import SERVER_PORT
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback, RateLimits
 from sluice_core.types import Routes
 from sluice_operator.backend.local.envoy import Envoy
 from sluice_operator.backend.local.envoy_config import EnvoyLayout, GatewaySettings
@@ -21,7 +20,7 @@ from sluice_operator.gateway.cluster_routes import HostSettings
 from sluice_operator.gateway.fallback import build_route_config
 from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
 from sluice_operator.gateway.preview import PreviewSettings
-from sluice_operator.gateway.server_routes import read_paths
+from sluice_operator.gateway.revision_routes import read_paths
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.gateway.upstreams import MAX_LARGE_COPIES, Upstreams
 from sluice_operator.gateway.users import UserSplit

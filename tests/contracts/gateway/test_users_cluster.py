@@ -9,8 +9,8 @@ from itertools import cycle
 
 import httpx
 import pytest
-from sluice_core.api.fallback import Fallback
-from sluice_operator.controller.gateway.delivery import parse_named_rollouts
+from sluice_core.api.serving import Fallback
+from sluice_operator.controller.gateway.sync import parse_named_rollouts
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings
 from sluice_operator.gateway.fallback import build_route_config

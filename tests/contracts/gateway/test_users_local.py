@@ -11,14 +11,13 @@ from itertools import count
 
 import httpx
 import pytest
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback
 from sluice_core.types import Arm, GateQuery, Routes, UserTraffic
 from sluice_operator.backend.local.envoy import Envoy
 from sluice_operator.backend.local.envoy_config import EnvoyLayout, GatewaySettings
 from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.evidence.by_user import EvidenceByUser
-from sluice_operator.evidence.envoy import EnvoyEvidence
-from sluice_operator.evidence.envoy_users import EnvoyUserCounters
+from sluice_operator.evidence.envoy import EnvoyEvidence, EnvoyUserCounters
 from sluice_operator.gateway.users import UserSplit
 from sluice_operator.rollout.users import format_rollout_id
 from sluice_streams.scoring import routes as stream_routes

@@ -17,7 +17,7 @@ from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
-from sluice_components.imported.versions import read_saved_versions
+from sluice_components.imported.verification import read_saved_versions
 from sluice_package.imported.description import Format, Storage
 from support.models.environments import install_library
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN, Import

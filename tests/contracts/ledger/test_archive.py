@@ -21,9 +21,8 @@ from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
-from sluice_ledger.batch import digest_user, join_subjects
+from sluice_ledger.batch import digest_user, join_subjects, pack_columns, to_columns
 from sluice_ledger.blocks import PredictionBlock
-from sluice_ledger.columns import pack_columns, to_columns
 from sluice_ledger.errors import StoreError
 from sluice_ledger.label_health import read_arrivals
 from sluice_ledger.postgres.store import PostgresLedger
@@ -43,8 +42,8 @@ from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
 from sluice_ledger.server.settings import SettingsError, settings_of
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.controller.archive_condition import describe_archive
 from sluice_operator.controller.label_sync import LabelSync
+from sluice_operator.controller.recording import describe_archive
 from support.eventually import eventually
 from support.ledger.outcomes import kpi_outcomes
 from support.ledger.rows import answered, happened, queued, truth

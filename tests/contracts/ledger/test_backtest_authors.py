@@ -6,14 +6,14 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from sluice.services.backtest.authors import open_as_training_job, open_as_user
+from sluice.services.backtest.command import open_as_training_job, open_as_user
 from sluice.services.backtest.submissions import read_submissions, write_submissions
 from sluice_core.clearance import Clearance
 from sluice_core.phase import ActionVerb
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
-from sluice_operator.evidence.backtests import read_backtest
-from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.evidence.comparison import read_backtest
+from sluice_operator.rollout.backtest import summarize_backtest
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.reconcile import DesiredState
 from support.ledger.service import service

@@ -2,7 +2,7 @@
 
 import numpy as np
 import pytest
-from sluice_judge.validity.fit import doubt_server
+from sluice_judge.validity.flaws import doubt_server
 from sluice_ledger.balance import LABELS, tag_context
 from sluice_ledger.queries import BalanceQuery, FitQuery
 from sluice_ledger.records import Target

@@ -13,7 +13,7 @@ from sluice_judge.verdict import find_warning
 from sluice_ledger.errors import OutdatedServiceError
 from sluice_ledger.queries import PairingQuery
 from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.evidence.ledger_pairing import CHECK_SECONDS
+from sluice_operator.evidence.missing_pairs import CHECK_SECONDS
 from sluice_operator.rollout.gates import format_unproven
 from sluice_operator.rollout.status import GateState, Status
 from support.ledger.rows import answered, truth

@@ -11,7 +11,7 @@ import pytest
 from sluice_client import AccessError, InvalidInputError, Predictor
 from sluice_core.types import GateQuery
 from sluice_ledger import api_types, http_client
-from sluice_ledger.columns import to_columns
+from sluice_ledger.batch import to_columns
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.http_client import HttpLedger, split_into_requests, token_reader
 from sluice_ledger.shipper import Shipper

@@ -1,6 +1,6 @@
 """`sluice up` follows an alias in the registry of its workspace."""
 
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
 from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_package.manifest import read_manifest

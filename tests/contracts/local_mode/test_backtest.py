@@ -12,7 +12,7 @@ import pandas as pd
 import pytest
 import sluice
 from sklearn.metrics import accuracy_score
-from sluice.services.approvals.backtests import describe_backtests
+from sluice.services.approvals.evidence import describe_backtests
 from sluice.services.approvals.sheet import Sheet
 from sluice.services.backtest.submissions import read_submissions
 from sluice.services.backtest.worker import carry_out

@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from sluice.services.installation.model_registry import WorkspaceRegistry
+from sluice.services.installation.registry import WorkspaceRegistry
 from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.view import build_view
 from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code

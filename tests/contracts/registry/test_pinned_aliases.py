@@ -8,9 +8,9 @@ from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import BackendType
 from sluice_operator.backend.model_uri import ModelUriResolver
 from sluice_operator.controller.factory import SharedClients
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.registry.follow import ResolvedSpec
 from sluice_operator.registry.sync import RegistrySync
 from support.models.mlflow_app import URL, Mlflow

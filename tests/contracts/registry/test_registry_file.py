@@ -1,7 +1,7 @@
 """Direct access to a registry's file agrees with MLflow's client."""
 
 import pytest
-from sluice.services.erasure.free_text.registry import _REASON_TAG, _list_texts
+from sluice.services.erasure.free_text import _REASON_TAG, _list_registry_texts
 from sluice.services.impact.models import _search_versions
 from sluice_components.registry import DIGEST_TAG, connect, version_by_number
 from sluice_components.registry_address import sqlite_uri
@@ -58,7 +58,7 @@ def test_an_erasure_searches_the_same_texts(both):
     client.delete_run(run.info.run_id)
     client.update_model_version("churn", "4", "about u1")
     assert not file.lacks_experiment("churn")
-    assert set(file.list_texts(_REASON_TAG)) == set(_list_texts(client))
+    assert set(file.list_texts(_REASON_TAG)) == set(_list_registry_texts(client))
 
 
 def test_runs_on_a_separate_tracking_server_are_left_to_mlflow(tmp_path, monkeypatch):

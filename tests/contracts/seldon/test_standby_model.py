@@ -3,7 +3,7 @@
 from contextlib import closing
 
 import httpx
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback
 from sluice_core.types import DesiredTraffic
 from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.gateway.fallback import build_filters, build_route_config, list_revisions

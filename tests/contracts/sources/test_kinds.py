@@ -11,8 +11,7 @@ import pyarrow as pa
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import fingerprint_plain
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_source, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import find_kind
 from sluice_components.ingest.stage import ingest_plain

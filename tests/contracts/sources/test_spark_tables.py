@@ -11,8 +11,7 @@ import pyarrow as pa
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.delta_vectors import read_deleted
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_source, read_source
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.source import Source
 from sluice_components.table.batches import iter_batches

@@ -13,8 +13,7 @@ from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
 from pyiceberg.typedef import Record
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import SourceError, StoreUnavailableError
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_source, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.project.config import as_parameter
 from sluice_components.project.source import Source

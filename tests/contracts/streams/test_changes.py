@@ -10,7 +10,7 @@ from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import ContractError, JoinError
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import read_source
 from sluice_components.ingest.stage import build_table, ingest_plain
 from sluice_components.ingest.views.history import compute_features
 from sluice_components.materialize.stage import fill_view

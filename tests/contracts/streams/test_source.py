@@ -12,8 +12,7 @@ from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.fingerprint import fingerprint_plain
 from sluice_components.ingest.kinds import kafka
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_source, read_source
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.project.config import as_parameter
 from sluice_components.project.source import Source

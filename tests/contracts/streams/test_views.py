@@ -29,7 +29,7 @@ from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import find_sqlite_file
-from sluice_monitor.retraining.fingerprints import take_fingerprints
+from sluice_monitor.retraining.training import take_fingerprints
 from sluice_monitor.skew import offline_topic
 from sluice_monitor.skew.classify import find_worst
 from sluice_monitor.skew.offline_topic import OfflineTopic

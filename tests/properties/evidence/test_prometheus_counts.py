@@ -7,7 +7,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from sluice_core.types import Window
-from sluice_operator.evidence.prometheus.increase import Cursor
+from sluice_operator.evidence.prometheus.counters import Cursor
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
 from support.conditions import count_if
 from support.prometheus.asking import ask, source_on

@@ -9,10 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from sluice_package.buckets import MAX_BUCKETS, MIN_PRECISION, count_values, merge_counts
-from sluice_package.category_sketch import CategorySketch
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
+from sluice_package.sketch import CategorySketch, NumberSketch
 from support.conditions import count_if
 
 SCHEMA = Schema(

@@ -6,7 +6,7 @@ import math
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
-from sluice_serving.json_parts import PART_BYTES
+from sluice_serving.flat_records import PART_BYTES
 from sluice_serving.request_body import InvalidBodyError, parse_body
 
 TEXTS = st.lists(st.sampled_from(["NaN", "N", "aN", '"', "\\", "\0"]), max_size=3).map("".join)

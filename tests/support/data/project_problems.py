@@ -1,7 +1,6 @@
 """Assertions about the problems of a project file."""
 
-from sluice_components.errors import ProjectError
-from sluice_components.problem import format_path
+from sluice_components.errors import ProjectError, format_path
 
 from support.messages import assert_message
 

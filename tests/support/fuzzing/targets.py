@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import numpy as np
 import orjson
 import pandas as pd
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_ledger.api_types import EVENTS, LABELS
 from sluice_ledger.records import Prediction, Target
 from sluice_ledger.server.errors import HttpError

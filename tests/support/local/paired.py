@@ -8,7 +8,7 @@ from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
 from sluice_core.tally import ModelObjective
 from sluice_core.types import ModelComparison
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 from sluice_operator.simulation.world import World
 
 from support.console.rollouts import start

@@ -13,7 +13,7 @@ from sluice_kube.resources import ROLLOUT_ACTION, Object
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE, Home
 from sluice_operator.registry.interface import ModelRegistry
-from sluice_operator.rollout.acceptance import list_keys
+from sluice_operator.rollout.findings import list_keys
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic

@@ -15,9 +15,9 @@ import yaml
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
 from sluice_core.api.load import parse
-from sluice_core.local.pid_file import read_pid_file
+from sluice_core.local.process import read_pid_file
 from sluice_operator.backend.local.free_ports import PortPool
-from sluice_operator.backend.local.survivors import list_survivors
+from sluice_operator.backend.local.supervisor import list_survivors
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import lock_owner_pid
 from sluice_operator.rollout.revision import build_revision

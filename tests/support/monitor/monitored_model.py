@@ -11,9 +11,8 @@ from sluice_core.api.modelmonitor import ModelMonitor
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryRecord
 from sluice_monitor.controller import ControllerSettings, MonitorController
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
-from sluice_package.profile import profile_frame
+from sluice_package.profile import AnswerProfile, profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize

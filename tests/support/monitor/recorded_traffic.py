@@ -6,8 +6,7 @@ import numpy as np
 from scipy.special import expit
 from sluice_components.evaluate.performance import measure_performance
 from sluice_ledger.batch import digest_user
-from sluice_ledger.input_table import InputTable, list_subjects
-from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
+from sluice_ledger.recorded_inputs import InputBlock, InputTable, RecordingPolicy, list_subjects
 from sluice_ledger.records import Label, Prediction
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame

@@ -14,7 +14,7 @@ from sluice_kube.resources import (
     Kind,
     name_of,
 )
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.engine import RouterReport
 from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
 from sluice_operator.backend.seldon.version import V1, V2, SeldonVersion

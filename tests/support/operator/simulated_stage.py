@@ -27,10 +27,10 @@ from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.factory import SharedClients
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.cache import ObjectCache

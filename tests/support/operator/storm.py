@@ -17,10 +17,10 @@ from sluice_operator.backend.seldon.engine import SeldonClients, SeldonEngine
 from sluice_operator.backend.seldon.istio import parse_routes
 from sluice_operator.backend.target import build_target
 from sluice_operator.controller.event_handler import EventHandler
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.interfaces import Clients

@@ -6,10 +6,10 @@ from typing import Any
 
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN
 from sluice_operator.controller.event_handler import EventHandler
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.workqueue import WorkQueue
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.simulation.world import START, World

@@ -5,7 +5,7 @@ from typing import Any
 
 from sluice_core.types import GateQuery, Window
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2, MetricNames
+from sluice_operator.evidence.prometheus.queries import SELDON_V2, MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 

@@ -11,7 +11,7 @@ from sluice_core.types import Counters, GateQuery, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses, fill_gate
 from sluice_judge.update import update_all
-from sluice_operator.evidence.prometheus.metric_names import RUNTIME
+from sluice_operator.evidence.prometheus.queries import RUNTIME
 from sluice_operator.evidence.prometheus.source import PrometheusEvidence
 
 from support.prometheus.asking import source_on

@@ -19,7 +19,7 @@ import httpx
 from sluice_core.types import Arm, GateQuery, Routes, Window
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.rollout.interfaces import EvidenceSource

@@ -9,7 +9,7 @@ from sluice_kube.interface import KubernetesApi
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import Home
-from sluice_operator.rollout.acceptance import list_keys
+from sluice_operator.rollout.findings import list_keys
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import format_rollout_id
 from sluice_operator.simulation.world import START, World

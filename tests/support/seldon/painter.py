@@ -25,7 +25,7 @@ from sluice_kube.resources import (
     namespace_of,
     resource_version,
 )
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.istio import parse_routes
 from sluice_operator.backend.target import DeploymentTarget
 

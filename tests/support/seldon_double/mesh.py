@@ -9,9 +9,8 @@ from typing import Any, Self
 
 import httpx
 from sluice_core.local.process import Process
-from sluice_operator.backend.local.envoy_admin import parse_clusters
+from sluice_operator.backend.local.envoy import parse_clusters, write_watched_json
 from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
-from sluice_operator.backend.local.watched_file import write_watched_json
 
 from support.eventually import START_SECONDS, eventually
 from support.seldon_double import envoy_table

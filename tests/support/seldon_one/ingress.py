@@ -17,7 +17,7 @@ from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
 from sluice_kube.resources import VIRTUAL_SERVICE, Kind, Object
-from sluice_operator.backend.local.watched_file import write_watched_json
+from sluice_operator.backend.local.envoy import write_watched_json
 
 Json = dict[str, Any]
 Address = tuple[str, int]

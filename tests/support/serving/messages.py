@@ -1,7 +1,7 @@
 """Requests for a model service that runs without a server."""
 
 from sluice_serving.messages import Request
-from sluice_serving.v2_schema import validate_v2
+from sluice_serving.tensors import validate_v2
 
 
 def to_request(body) -> Request:

@@ -3,12 +3,16 @@ from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 from sluice.services.messages.durations import parse_option
-from sluice.services.messages.error_messages import format_error
+from sluice.services.messages.errors import format_error
 from sluice_base.backoff import compute_backoff
-from sluice_base.durations import parse_duration
 from sluice_base.errors import CodedError, InvalidValueError
 from sluice_base.masking import hide_passwords
-from sluice_base.times import format_micro_timestamp, format_timestamp, parse_timestamp
+from sluice_base.times import (
+    format_micro_timestamp,
+    format_timestamp,
+    parse_duration,
+    parse_timestamp,
+)
 from sluice_components.project import field_types
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.url import open_ledger

@@ -9,7 +9,7 @@ import pytest
 from metric_store import Agent, QueryError, Revision, Store
 from sluice_core.types import Arm, GateQuery
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from sluice import Client, InvalidInputError
-from sluice.services.backup.restored_status import build_deployment_status
-from sluice_cli.commands.audit_questions import _KINDS
+from sluice.services.backup.cluster import build_deployment_status
+from sluice_cli.commands.audit import _KINDS
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN

@@ -23,7 +23,7 @@ from sluice.services.installation.cluster.objects import LAST_APPLIED
 from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.ledger_access import open_named_ledger
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice.services.installation.target import Target
 from sluice_components.materialize.stage import fill_package_plain
 from sluice_components.project.load import load_project

@@ -25,9 +25,9 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.update import update_all
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.layout import OBJECTIVE
 from sluice_package.segments import SegmentColumn, SegmentPerformance
+from sluice_package.sketch import CategorySketch
 from support.messages import assert_message
 
 

@@ -10,8 +10,7 @@ import sluice as api
 from sluice.services.audit_log.verification import verify_installation
 from sluice.services.erasure.ledger import erase_spools
 from sluice.services.erasure.procedure import reapply_if_restored
-from sluice.services.erasure.receipt import Erasure
-from sluice.services.erasure.redaction import hide_subjects
+from sluice.services.erasure.receipt import Erasure, hide_subjects
 from sluice.services.installation.target import Target
 from sluice_components.erasures import load_erasures
 from sluice_ledger.audit import AuditQuery, list_entries
@@ -172,7 +171,7 @@ def test_an_interrupted_erasure_is_recorded_as_incomplete(shop, monkeypatch):
     def interrupt(_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("sluice.services.erasure.stores.copy_list", interrupt)
+    monkeypatch.setattr("sluice.services.erasure.procedure.copy_list", interrupt)
     assert "run it again" in sluice(shop, "erase", ANN, "--yes").stderr
     with open_ledger(shop) as ledger:
         (entry,) = list_entries(ledger, AuditQuery(kinds=("erasure",)))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_cli.commands.rollout import explain
-from sluice_cli.help import EVERYDAY_OPTIONS
+from sluice_cli.group import EVERYDAY_OPTIONS
 from sluice_cli.main import app
 from sluice_core.api.metric import POSITIVE_METRICS
 from sluice_judge.pairs.measures import MEASURES

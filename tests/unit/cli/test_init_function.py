@@ -7,7 +7,7 @@ from sluice.services.project import write_draft
 from sluice.services.training.script import Script
 from sluice_components.errors import ProjectError
 from sluice_components.project.load import load_project
-from sluice_monitor.retraining.fingerprints import take_fingerprints
+from sluice_monitor.retraining.training import take_fingerprints
 from support.cli.command_line import sluice
 
 SCRIPT = """\

@@ -10,7 +10,7 @@ from sluice.services.installation.local.archive import configure_archive
 from sluice.services.installation.target import Target
 from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.controller.archive_condition import describe_archive
+from sluice_operator.controller.recording import describe_archive
 from support.admission.objects import deployment
 from support.cli.command_line import sluice
 from support.ledger.rows import answered

@@ -7,7 +7,7 @@ import pytest
 from sluice.services.installation.target import Target
 from sluice.services.labels.file_submission import submit_labels
 from sluice.services.labels.outcome_files import read_labels
-from sluice.services.messages.error_messages import format_error
+from sluice.services.messages.errors import format_error
 from sluice.services.rollouts.status import open_rollouts
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 from rich.table import Table
-from sluice.services.messages.error_messages import format_error
+from sluice.services.messages.errors import format_error
 from sluice_cli.output import PlainConsole, TitledPanel
 from support.admission.objects import ERRORS, deployment
 from support.local.simulated import NAME, SimulatedLaptop, wanted

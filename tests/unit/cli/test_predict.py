@@ -12,8 +12,8 @@ from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_operator.local_mode.home import Home
+from sluice_pipelines.pod.run import StepConfigs
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
-from sluice_pipelines.pod.steps import StepConfigs
 from support.cli.command_line import sluice
 from support.cli.printed import (
     NUMBER,

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 from sluice.services.demo import display, rollout
+from sluice.services.demo.run import prepare_data
 from sluice.services.demo.scenario import DemoScenario
-from sluice.services.demo.workspace import prepare_data
 from sluice.services.rehearse.rehearsal import LOG_LINES
 from sluice_cli import demo, output
 from sluice_cli.output import PlainConsole, TitledPanel, err_console, print_heading

@@ -17,8 +17,7 @@ from sluice.services.rollouts.status import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
 from sluice.services.rollouts.view import build_view
 from sluice_cli import output, rollouts
-from sluice_cli.rollout_summary import render_summary
-from sluice_cli.rollout_view import render_rollout
+from sluice_cli.rollout_view import render_rollout, render_summary
 from sluice_core.phase import Phase
 from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice

@@ -5,13 +5,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice_cli.main import app
 from sluice_cli.output import console
 from sluice_components.errors import AcceptanceError
 from sluice_components.evaluation_report import Search, Trial
 from sluice_components.package.stage import package
-from sluice_components.register import run_history
+from sluice_components.register import mlflow_run
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_core.api.load import load
 from support.messages import assert_message
@@ -93,7 +93,7 @@ def test_runs_are_listed_newest_first_with_their_outcome(workspace, runs):
 
 
 def test_trials_belong_to_their_run_and_do_not_displace_other_runs(workspace, runs, monkeypatch):
-    monkeypatch.setattr(run_history, "MOST_RUNS", 3)
+    monkeypatch.setattr(mlflow_run, "MOST_RUNS", 3)
     assert json.loads(sluice("runs", "-w", workspace, "-o", "json").output) == runs
     assert [run["trials"] for run in runs] == [3, 0, 0]
     told = sluice("runs", "--trials", "-w", workspace).stdout.splitlines()

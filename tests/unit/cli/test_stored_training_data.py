@@ -19,7 +19,7 @@ from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_pipelines.manifest import format_pipeline
-from sluice_pipelines.pod.steps import StepConfigs
+from sluice_pipelines.pod.run import StepConfigs
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.cli.command_line import sluice
 from support.data.people import ERASED, KEPT, KEY, build_index, write_people

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sluice.services.kubeflow_ui.deployment import Release, deploy_release
+from sluice.services.kubeflow_ui.steps import Release, deploy_release
 from sluice_components.deploy.stage import ModelVersion, build_deployment, deploy_version
 from sluice_components.errors import DeployError
 from sluice_kube.resources import MODEL_DEPLOYMENT

@@ -13,7 +13,7 @@ from sluice_components.dataset import Dataset, read_frame
 from sluice_components.engine.duckdb_engine import DuckDbEngine
 from sluice_components.errors import DataError, LeakageError, SourceError, TargetError
 from sluice_components.evaluate import holdout_rows
-from sluice_components.evaluate.holdout_check import require_unseen_rows
+from sluice_components.evaluate.holdout_rows import require_unseen_rows
 from sluice_components.ingest.open_source import open_files
 from sluice_components.model_inputs import LabelledRows
 from sluice_components.project.config import Reviewed

@@ -3,8 +3,11 @@
 import shutil
 
 import pytest
-from sluice_components.moved_folder import find_moved_folder
-from sluice_components.workspace import find_project_folder, record_project_folder
+from sluice_components.workspace import (
+    find_moved_folder,
+    find_project_folder,
+    record_project_folder,
+)
 
 
 @pytest.mark.parametrize("transfer", [shutil.move, shutil.copytree])

@@ -7,7 +7,7 @@ import pandas as pd
 import pytest
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
-from sluice_components.origins import fits, recipe, timeline
+from sluice_components.origins import fits, stage, timeline
 from sluice_components.origins.choice import Variant, choose_variant
 from sluice_components.origins.stage import validate_history
 from sluice_components.split_plan import parse_plan
@@ -185,8 +185,8 @@ def test_a_failed_fit_prevents_a_proof_and_is_retried(validate, monkeypatch):
 
 
 def test_a_library_upgrade_is_another_recipe_and_reuses_no_loss(validate, fitted, monkeypatch):
-    first, version = validate(draw()), recipe.version
-    monkeypatch.setattr(recipe, "version", lambda name: "99" if name == "numpy" else version(name))
+    first, version = validate(draw()), stage.version
+    monkeypatch.setattr(stage, "version", lambda name: "99" if name == "numpy" else version(name))
     second = validate(draw(), champion=first)
     assert second.recipe != second.champion_recipe
     assert (second.list_changes(first), len(fitted)) == (["numpy"], 16)
@@ -203,11 +203,11 @@ def test_an_edited_library_is_another_recipe_even_with_the_same_version(
     source = "def add(rows):\n    import absent, team_code\n    return rows * team_code.FACTOR"
     features = {"numeric": ["x"], "function": {"name": "own.add", "source": source}}
     project = describe(draw(9), features=features)
-    before = recipe.list_parts(project)
+    before = stage.list_parts(project)
     (tmp_path / "unrelated.py").touch()
-    assert recipe.list_parts(project) == before
+    assert stage.list_parts(project) == before
     (tmp_path / file).write_text("FACTOR = 0")
-    assert recipe.list_parts(project) != before
+    assert stage.list_parts(project) != before
 
 
 def test_a_worse_recipe_is_harm_against_the_champions(validate):

@@ -6,7 +6,7 @@ import pytest
 from sklearn.dummy import DummyClassifier
 from sklearn.metrics import mean_absolute_error, precision_score, recall_score
 from sklearn.svm import LinearSVC
-from sluice_components.compile.comparison import find_differences
+from sluice_components.compile.stage import find_differences
 from sluice_components.errors import ModelError, TargetError
 from sluice_components.export.bundle import Model
 from sluice_components.export.edge import export_edge

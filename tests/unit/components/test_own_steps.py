@@ -14,7 +14,7 @@ from sluice_components.own_steps.stage import run_step
 from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
 from sluice_pipelines.manifest import format_pipeline
-from sluice_pipelines.pod.steps import StepConfigs
+from sluice_pipelines.pod.run import StepConfigs
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from support.data.training_rows import FEATURES, TARGET, examples, fitted, trips

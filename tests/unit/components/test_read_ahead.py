@@ -3,7 +3,7 @@
 import threading
 
 import pytest
-from sluice_components.spark.read_ahead import read_ahead
+from sluice_components.spark.session import read_ahead
 
 
 def test_results_are_received_before_they_are_requested_and_the_error_comes_last():

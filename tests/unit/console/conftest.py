@@ -1,8 +1,8 @@
 import pytest
-from sluice_console import slow_reads
+from sluice_console import visit
 
 
 @pytest.fixture(autouse=True)
 def _wait_for_reads(monkeypatch):
     """On a busy machine, a test would otherwise see a page that is still loading."""
-    monkeypatch.setattr(slow_reads, "WAIT_SECONDS", 50)
+    monkeypatch.setattr(visit, "WAIT_SECONDS", 50)

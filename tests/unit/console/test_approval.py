@@ -7,7 +7,7 @@ from threading import Event
 import pytest
 from sluice.services.approvals import package_cache
 from sluice_components.errors import RegistryUnavailableError
-from sluice_console.wording import name_buttons
+from sluice_console.rendering import name_buttons
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_ATTESTATION
 from support.cli.command_line import sluice

@@ -3,7 +3,7 @@ import time
 
 import pytest
 from pydantic import ValidationError
-from sluice_console.id_tokens import KEY_SECONDS, TokenVerifier, map_identity
+from sluice_console.front_login import KEY_SECONDS, TokenVerifier, map_identity
 from sluice_console.problems import RefusalError
 from sluice_console.settings import Impersonation
 from support.gateway.identity_provider import ALGORITHMS, ISSUER, IdentityProvider

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 from sluice.services.installation.target import Target
-from sluice.services.monitor.summary import conclude, describe_client_harm
+from sluice.services.monitor.wording import conclude, describe_client_harm
 from sluice.services.rollout_page.record import build_record
 from sluice_cli.main import app
 from sluice_core.api.incident import IncidentStatus

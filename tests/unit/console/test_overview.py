@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from copy import deepcopy
 
 import pytest
-from sluice.services.demo.workspace import reserve_folder
+from sluice.services.demo.run import reserve_folder
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.next_action import choose_action
 from sluice.services.rollouts.status import Snapshot

@@ -10,7 +10,7 @@ import pytest
 from sluice.services.installation.target import Target
 from sluice.services.review.labelling import Labeller, Question, identify_row
 from sluice.services.review.queue import ReviewQueue
-from sluice_console.labelling import serve_labelling
+from sluice_console.server import serve_labelling
 from sluice_ledger.monitoring import MAX_WAITING_REVIEWS, ReviewReason
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url

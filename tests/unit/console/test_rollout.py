@@ -10,7 +10,7 @@ from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
-from sluice.services.rollout_page import journal
+from sluice.services.rollout_page import series
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import build_record, explain_moment
 from sluice.services.rollouts.status import read_snapshot
@@ -157,7 +157,7 @@ def test_each_decision_opens_the_explanation_that_the_cli_gives(serving, console
 def test_a_long_record_is_refined_in_parts_and_its_gaps_stay_gaps(serving, console, monkeypatch):
     monkeypatch.setattr(operator_journal, "FULL_CHARACTERS", 7500)
     monkeypatch.setattr(recorder, "MOST_PAGES", 1)
-    monkeypatch.setattr(journal, "REPLAY_BYTES", 2000)
+    monkeypatch.setattr(series, "REPLAY_BYTES", 2000)
     start(serving, "2", HEALTHY, WAIT, [ERRORS]).run(3)
     serving.pass_time(timedelta(seconds=20))
     serving.run(26).pass_time(timedelta(minutes=5))

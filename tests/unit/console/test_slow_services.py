@@ -8,7 +8,7 @@ import pytest
 from sluice.services.audit_trail import questions
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice_console import slow_reads
+from sluice_console import visit
 from sluice_console.screens import history, review
 from sluice_core.phase import Phase
 from support.console.client import Html, open_console
@@ -54,7 +54,7 @@ def console(laptop):
 
 @pytest.fixture
 def hang(console, monkeypatch):
-    monkeypatch.setattr(slow_reads, "WAIT_SECONDS", 0)
+    monkeypatch.setattr(visit, "WAIT_SECONDS", 0)
     hang = Hang(monkeypatch)
     hang.add(history, "add_logged_past")
     hang.add(questions, "list_inventory")

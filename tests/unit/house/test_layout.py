@@ -157,7 +157,7 @@ def test_no_file_names_a_machine_of_ours() -> None:
             {
                 "sluice_package/atomic_write.py",
                 "sluice_components/predict/target.py",  # locks its temporary file
-                "sluice_operator/backend/local/watched_file.py",  # must work on a full disk
+                "sluice_operator/backend/local/envoy.py",  # must work on a full disk
                 "sluice_ledger/archive/directory.py",  # installed without sluice_package
                 "sluice_ledger/audit/folder.py",
             },

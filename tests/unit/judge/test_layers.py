@@ -7,7 +7,7 @@ import pytest
 from sluice_core.types import CategoryCounts, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
-from sluice_judge.slot import PLACES, REST
+from sluice_judge.multi_test import PLACES, REST
 from sluice_judge.update import problem_of, update
 from sluice_judge.verdict import estimate_effect, explain
 from support.rollout.gate_windows import arms, bins, edges, table

@@ -1,7 +1,7 @@
 """The search for a confidence bound by narrowing an interval."""
 
 import pytest
-from sluice_judge.search import confidence_bound
+from sluice_judge.e_values import confidence_bound
 
 
 def test_the_bound_lies_just_outside_the_accepted_region():

@@ -10,9 +10,8 @@ from sluice_core.tally import ModelObjective
 from sluice_judge.compare.default_gates import run_default_gates
 from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
-from sluice_judge.validity.copies import count_distinct, mix_keys
 from sluice_judge.validity.flaws import list_flaws
-from sluice_judge.validity.rows import LabelledRows
+from sluice_judge.validity.rows import LabelledRows, count_distinct, mix_keys
 from sluice_judge.verdict import explain
 from support.log_only import build_manifest
 from support.shadow_labels import open_gate

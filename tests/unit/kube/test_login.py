@@ -9,8 +9,7 @@ import yaml
 from kubernetes.config import ConfigException
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, LoginError
-from sluice_kube.login import default_namespace, login
-from sluice_kube.proxy import find_proxy
+from sluice_kube.login import default_namespace, find_proxy, login
 from sluice_kube.resources import LEASE
 from support.kube.endpoint import endpoint
 from support.messages import raises

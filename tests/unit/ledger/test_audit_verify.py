@@ -11,12 +11,10 @@ from pathlib import Path
 
 import pytest
 from sluice_ledger.audit import AuditKind
-from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey, parse_checkpoints
+from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey, SigningKey, parse_checkpoints
 from sluice_ledger.audit.copies import append_checkpoint, read_checkpoints
-from sluice_ledger.audit.keys import SigningKey
 from sluice_ledger.audit.log_file import export_pages, read_log, write_log
-from sluice_ledger.audit.records import AuditRecord, hash_record
-from sluice_ledger.audit.tree import MerkleTree, hash_leaf
+from sluice_ledger.audit.records import AuditRecord, MerkleTree, hash_leaf, hash_record
 from sluice_ledger.audit.verify import verify_log
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.server.config_map import thin_out

@@ -1,6 +1,6 @@
 import pytest
-from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.errors import HttpError
+from sluice_ledger.server.handling import BodyMemoryLimit
 from sluice_ledger.server.metrics import Metrics
 from support.messages import raises
 

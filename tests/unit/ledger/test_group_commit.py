@@ -7,7 +7,7 @@ import pytest
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.errors import StoreError
 from sluice_ledger.postgres.store import PostgresLedger
-from sluice_ledger.server.group_commit import GroupCommitter
+from sluice_ledger.server.database import GroupCommitter
 from sluice_ledger.server.metrics import Metrics
 from support.eventually import eventually
 from support.ledger.rows import answered

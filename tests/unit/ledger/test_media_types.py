@@ -1,9 +1,8 @@
 """The spellings of JSON media types in requests and CloudEvents."""
 
 import pytest
-from sluice_ledger.server.cloudevents import LABEL_TYPE, parse_event
 from sluice_ledger.server.errors import HttpError
-from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
+from sluice_ledger.server.request_body import LABEL_TYPE, RECORD_TYPES, parse_body, parse_event
 
 EVENT = {"specversion": "1.0", "type": LABEL_TYPE, "source": "shop", "id": "1", "data": {"a": 1}}
 

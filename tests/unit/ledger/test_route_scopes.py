@@ -8,7 +8,7 @@ from fastapi.testclient import TestClient
 from sluice_ledger.errors import StoreError
 from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import Scope, TokenStore, token_digest
-from sluice_ledger.server.backpressure import BodyMemoryLimit
+from sluice_ledger.server.handling import BodyMemoryLimit
 from sluice_ledger.server.metrics import Metrics
 
 PUBLIC = {"GET /healthz", "GET /readyz", "GET /metrics"}

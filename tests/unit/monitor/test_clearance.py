@@ -5,7 +5,7 @@ from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import TrainingRunStatus
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_monitor.retraining.verdict import NOT_ROLLED_OUT, PICKUP_LIMIT, find_verdict
+from sluice_monitor.retraining.runs import NOT_ROLLED_OUT, PICKUP_LIMIT, find_verdict
 from sluice_operator.local_mode.home import Home
 from support.monitor.monitored_model import NAME, MonitoredModel
 from support.rollout.specs import NOW

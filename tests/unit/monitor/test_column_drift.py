@@ -10,8 +10,7 @@ from sluice_monitor.column_drift import ColumnState, DriftTest
 from sluice_monitor.silence import Pauses
 from sluice_monitor.windows import MAX_WINDOWS, Windows
 from sluice_package.bins import CategoryBins, NumberBins
-from sluice_package.category_sketch import CategorySketch
-from sluice_package.number_sketch import NumberSketch
+from sluice_package.sketch import CategorySketch, NumberSketch
 from sluice_package.variation import DAY, HOUR, Timeline
 
 

@@ -7,7 +7,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKind, LabelledAnswer
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_monitor.diagnosis import Diagnosis
-from sluice_monitor.diagnosis_reader import FAILED, NOT_ALLOWED, NOT_RECORDED
+from sluice_monitor.revision_reader import FAILED, NOT_ALLOWED, NOT_RECORDED
 from support.kube.memory_api_server import MemoryApiServer
 from support.monitor.recorded_traffic import Traffic, build_reference, draw, healthy
 

@@ -14,8 +14,8 @@ from sluice_monitor.event_clock import EventClock
 from sluice_operator.local_mode.home import Home
 from sluice_package.bins import NumberBins
 from sluice_package.event_times import find_event_period, measure_event_times
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.schema import Column, Schema
+from sluice_package.sketch import NumberSketch
 from sluice_package.summary import Summary, summarize
 from sluice_package.variation import DAY, HOUR, Timeline, Variation
 from support.ledger.rows import answered, truth

@@ -5,7 +5,7 @@ import pytest
 from sluice_core.api.server import Server
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR
 from sluice_monitor.controller import ControllerSettings, MonitorController
-from sluice_monitor.terms import choose_terms
+from sluice_monitor.wording import choose_terms
 from support.log_only import open_site
 
 pytestmark = pytest.mark.slow

@@ -4,12 +4,11 @@ import numpy as np
 import pandas as pd
 import pytest
 from sklearn.ensemble import ExtraTreesClassifier, ExtraTreesRegressor
-from sluice_components.package.variation import measure_variation
+from sluice_components.package.baseline import measure_variation
 from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, check_batch
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
-from sluice_package.profile import profile_frame
+from sluice_package.profile import AnswerProfile, profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize

@@ -6,8 +6,7 @@ from datetime import UTC, datetime
 import pytest
 from sluice_features.online.keys import to_microseconds
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_monitor.skew.lag import Lag, measure_error
-from sluice_monitor.skew.report import Period, SkewReport
+from sluice_monitor.skew.report import Lag, Period, SkewReport, measure_error
 from support.kube.memory_api_server import MemoryApiServer
 from support.monitor.monitored_model import NAME
 from support.monitor.served_view import to_served

@@ -10,8 +10,7 @@ from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
 from sluice_features.definition import Function
 from sluice_features.sql.duckdb_session import DuckDbSession
-from sluice_monitor.skew.classify import find_worst
-from sluice_monitor.skew.late_events import IMPOSSIBLE, count_missing, is_same
+from sluice_monitor.skew.classify import IMPOSSIBLE, count_missing, find_worst, is_same
 from sluice_monitor.skew.offline_view import OfflineView
 from support.features.oracle import DAY, HOUR, START, generate, make_spec
 from support.monitor.served_view import FILE, ServedView

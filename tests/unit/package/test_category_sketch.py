@@ -1,4 +1,4 @@
-from sluice_package.category_sketch import MAX_CATEGORIES, OVERFLOW_GROUPS, CategorySketch
+from sluice_package.sketch import MAX_CATEGORIES, OVERFLOW_GROUPS, CategorySketch
 
 
 def test_up_to_the_limit_every_category_is_exact():

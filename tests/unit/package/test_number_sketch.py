@@ -9,7 +9,7 @@ from sluice_package.buckets import (
     count_values,
 )
 from sluice_package.errors import ProfileError
-from sluice_package.number_sketch import NumberSketch
+from sluice_package.sketch import NumberSketch
 from support.messages import raises
 
 

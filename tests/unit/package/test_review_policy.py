@@ -7,9 +7,8 @@ import numpy as np
 import pandas as pd
 import pytest
 from sluice_core.api.monitor import Review
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
-from sluice_package.profile import profile_frame
+from sluice_package.profile import AnswerProfile, profile_frame
 from sluice_package.reference import Reference
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
 from sluice_package.schema import Column, Schema

@@ -2,9 +2,9 @@ import json
 from hashlib import sha256
 
 from sluice_package.errors import SealError
+from sluice_package.manifest import verify
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
-from sluice_package.verify import verify
 from support.messages import raises
 from support.models.packages import (
     LOAN_COLUMNS,

@@ -9,8 +9,8 @@ from sluice_package.errors import (
     NotAPackageError,
     UnsupportedFormatError,
 )
+from sluice_package.manifest import verify
 from sluice_package.seal import finish_package
-from sluice_package.verify import verify
 from support.messages import assert_message, raises
 from support.models.packages import loan_model, loan_package
 

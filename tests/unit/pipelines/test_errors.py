@@ -4,7 +4,7 @@ import pytest
 from sluice_components.errors import ContractError
 from sluice_components.step_failure import report_permanent_failure
 from sluice_pipelines.errors import PipelineFailedError
-from sluice_pipelines.pod.failure_log import find_failure_in_log
+from sluice_pipelines.pod.failure_reason import find_failure_in_log
 from support.messages import assert_message
 
 FRAMES = [

@@ -16,7 +16,7 @@ from sluice_pipelines.errors import (
 )
 from sluice_pipelines.kubeflow.client import TOKEN, TOKEN_FILE, Kubeflow
 from sluice_pipelines.kubeflow.cron import find_next_time, to_kubeflow_cron
-from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
+from sluice_pipelines.kubeflow.run_status import PollSettings, wait_for_run
 from sluice_pipelines.progress import StepState
 from support.kube.endpoint import endpoint
 from support.kubeflow.double import KubeflowDouble, kubeflow_double

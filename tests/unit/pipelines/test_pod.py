@@ -12,10 +12,9 @@ from sluice_kube.resources import name_of
 from sluice_pipelines.graph import TaskList
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.executor import PodExecutor, PodTimeouts
-from sluice_pipelines.pod.failure_log import POD_MARK, find_failure_in_log
-from sluice_pipelines.pod.failure_reason import find_problem
+from sluice_pipelines.pod.failure_reason import POD_MARK, find_failure_in_log, find_problem
+from sluice_pipelines.pod.run import PodSteps, StepConfigs, make_pod_name
 from sluice_pipelines.pod.spec import RunConfig, StepAttempt, build_pod
-from sluice_pipelines.pod.steps import PodSteps, StepConfigs, make_pod_name
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.step_call import StepCall
 from sluice_pipelines.train import ClusterTarget

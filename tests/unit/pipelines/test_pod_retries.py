@@ -4,11 +4,11 @@ import pytest
 from sluice_components.step_failure import NOT_RETRIED
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.graph import Graph, TaskList
-from sluice_pipelines.kubernetes_config import list_pauses
 from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.pod.failure_reason import find_problem
-from sluice_pipelines.pod.steps import PodSteps, StepConfigs
+from sluice_pipelines.pod.run import PodSteps, StepConfigs
 from sluice_pipelines.settings import ClusterSettings, StepSettings
+from sluice_pipelines.to_kubeflow import list_pauses
 from sluice_pipelines.workspace import Workspace
 
 

@@ -5,9 +5,9 @@ from itertools import count
 from threading import Thread
 from types import SimpleNamespace
 
-from sluice_pipelines import run_log
+from sluice_pipelines import orchestrator
+from sluice_pipelines.orchestrator import RunLog
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.run_log import RunLog
 
 
 def start(*running, file=None, on_progress=lambda _: None):
@@ -63,7 +63,7 @@ def test_a_step_that_ends_while_another_one_is_reported_stays_ended(monkeypatch)
             ending.join(0.2)
         return 0.0
 
-    monkeypatch.setattr(run_log, "time", SimpleNamespace(monotonic=monotonic))
+    monkeypatch.setattr(orchestrator, "time", SimpleNamespace(monotonic=monotonic))
     log.change("one", StepState.DONE)
     ending.join()
     assert [step.state for step in log.steps] == ["done", "failed"]

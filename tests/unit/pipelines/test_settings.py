@@ -8,7 +8,6 @@ from sluice_components.errors import ProjectError
 from sluice_components.project.config import Project
 from sluice_components.project.engine import EngineSettings
 from sluice_components.project.source import Source
-from sluice_pipelines.kubernetes_config import config_map_keys, secret_keys
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.settings import (
     STEPS,
@@ -19,6 +18,7 @@ from sluice_pipelines.settings import (
     parse_settings,
     read_manifest,
 )
+from sluice_pipelines.to_kubeflow import config_map_keys, secret_keys
 from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project
 from support.features.projects import PROJECT

@@ -21,7 +21,8 @@ import pytest
 import sluice
 from deltalake import DeltaTable, write_deltalake
 from sluice import SluiceWarning, Submission
-from sluice.services.labels.incremental import query_reader, recent_rows, run, sender
+from sluice.services.labels.incremental import readers as query_reader
+from sluice.services.labels.incremental import run, sender, staging
 from sluice.services.labels.incremental.progress import Part, build_key
 from sluice_base.labels import parse_number
 from sluice_cli.commands.ledger import app
@@ -516,7 +517,7 @@ def test_a_row_that_is_read_again_does_not_undo_a_manual_correction(site, waterm
 @pytest.mark.parametrize("remembered", [100, 3])
 @pytest.mark.parametrize("change", ["compact", "delete"])
 def test_expired_labels_in_a_rewritten_file_are_not_late(tmp_path, monkeypatch, remembered, change):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", remembered)
+    monkeypatch.setattr(staging, "RECENT_ROWS", remembered)
     now, lake = time.time() - 50 * 86_400, tmp_path / "lake"
     with SqliteLedger(tmp_path / "ledger.db", lambda: now) as ledger:
         site = Site(tmp_path, ledger)
@@ -538,7 +539,7 @@ def test_expired_labels_in_a_rewritten_file_are_not_late(tmp_path, monkeypatch, 
 
 
 def test_an_old_row_replaces_a_label_only_if_the_row_has_changed(any_site, monkeypatch):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(12)]))
     any_site.load()
     any_site.ledger.take_labels([truth("r2", "0", correction=True)])
@@ -559,7 +560,7 @@ def test_a_late_row_is_found_although_another_has_left_its_range(site):
 
 @pytest.mark.parametrize("prefix", ["", "sqlite:///"])
 def test_a_moved_source_does_not_undo_a_manual_correction(site, monkeypatch, prefix):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 2)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 2)
     site.add(*((f"r{n}", 1, n) for n in range(5)))
     file, site.path = site.path, f"{prefix}{site.path}"
     site.load()
@@ -595,7 +596,7 @@ def test_remembered_rows_outlast_the_expiry_of_documents(site, monkeypatch, is_l
         with closing(sqlite3.connect(site.folder / "ledger.db")) as ledger, ledger:
             ledger.execute(f"DELETE FROM document WHERE name LIKE '%-rows-%' AND {before}")
 
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 2)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 2)
     site.add(*((f"r{n}", 1, n) for n in range(9)))
     site.load()
     site.ledger.take_labels([truth("r1", "0", correction=True)])
@@ -611,7 +612,7 @@ def test_remembered_rows_outlast_the_expiry_of_documents(site, monkeypatch, is_l
 
 
 def test_an_added_file_corrects_a_label_however_old_its_watermark_is(site, monkeypatch):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     site.use_folder()
     site.export("north", *((f"r{n}", 1, n) for n in range(8)))
     site.load()
@@ -625,7 +626,7 @@ def test_an_interruption_does_not_change_which_rows_replace_labels(site, monkeyp
     def fail(*_args, **_options):
         raise StoreError("the connection was lost", code="DatabaseFailed")
 
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     site.use_folder()
     site.export("first", *((f"r{n}", 1, n) for n in range(8)))
     site.load()
@@ -816,7 +817,7 @@ def load_interrupted(site, monkeypatch, *, is_stored, calls=1, **options):
 @pytest.mark.parametrize("is_interrupted", [False, True])
 @pytest.mark.parametrize("mark", [2, None])
 def test_a_new_old_row_waits_for_its_prediction(any_site, monkeypatch, mark, is_interrupted):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
     any_site.load()
     rewrite(any_site, *rows, ("r50", 0, mark))
@@ -832,7 +833,7 @@ def test_a_new_old_row_waits_for_its_prediction(any_site, monkeypatch, mark, is_
 
 
 def test_a_new_old_row_is_imported_although_another_is_deleted(any_site, monkeypatch):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     rewrite(any_site, *(rows := [(f"r{n}", 1, n) for n in range(8)]))
     any_site.load()
     rewrite(any_site, *rows[1:], ("r50", 0, 2), ("r30", 0, 7))
@@ -888,7 +889,7 @@ def test_a_resumed_import_warns_about_rows_skipped_before_its_interruption(site,
 
 
 def test_a_late_file_is_imported_although_a_larger_old_one_is_deleted(site, monkeypatch):
-    monkeypatch.setattr(recent_rows, "RECENT_ROWS", 3)
+    monkeypatch.setattr(staging, "RECENT_ROWS", 3)
     site.use_folder()
     site.export("first", *((f"r{n}", 1, n) for n in range(4)))
     site.export("second", *((f"r{n}", 1, n) for n in range(4, 12)))

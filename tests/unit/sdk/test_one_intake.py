@@ -9,11 +9,10 @@ import pytest
 import sluice
 from sluice.errors import InvalidInputError
 from sluice.services.compare.context import read_times
-from sluice.services.compare.files import list_files
-from sluice.services.compare.sources import read_columns
+from sluice.services.compare.sources import list_files, read_columns
 from sluice.services.labels.incremental.columns import ColumnMatcher
-from sluice.services.labels.incremental.file_reader import _read_file
 from sluice.services.labels.incremental.progress import Progress
+from sluice.services.labels.incremental.readers import _read_file
 from sluice.services.labels.outcome_files import read_labels
 from sluice.services.labels.outcomes import build_labels
 from sluice_base.errors import CodedError

@@ -7,7 +7,7 @@ import time
 import pandas as pd
 import pytest
 import sluice
-from sluice.services.messages.stored_text import omit_row_number
+from sluice.services.messages.python_wording import omit_row_number
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_package.portable.problems import format_row

@@ -12,7 +12,7 @@ import sluice
 from sluice._boundary import translate_errors
 from sluice.services.installation.target import Target, name_namespace
 from sluice.services.messages import python_wording
-from sluice.services.messages.error_classes import choose_error_class
+from sluice.services.messages.errors import choose_error_class
 from sluice.services.messages.python_wording import render, render_stored
 from sluice_base.errors import CodedError
 from sluice_base.text import Text

@@ -9,8 +9,7 @@ import numpy as np
 import pandas as pd
 import pytest
 import yaml
-from sluice.services.backtest.new_rows import NewRows, read_served
-from sluice.services.backtest.refit_check import check_refit
+from sluice.services.backtest.refit_check import NewRows, check_refit, read_served
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
 from sluice_components.origins import stage
 from sluice_components.predict.job import ModelChoice

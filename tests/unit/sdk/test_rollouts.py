@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import sluice
 import yaml
-from sluice.services.installation.model_registry import WorkspaceRegistry, tracking_uri
 from sluice.services.installation.model_version import ModelVersion
+from sluice.services.installation.registry import WorkspaceRegistry, tracking_uri
 from sluice.services.installation.target import Target
 from sluice.services.messages import notices
 from sluice.services.policy.plan_model import read_model

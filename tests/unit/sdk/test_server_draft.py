@@ -18,7 +18,7 @@ from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from sluice_package.segments import read_segments
 from sluice_serving.errors import SettingsError
-from sluice_serving.relay.credentials import read_credentials
+from sluice_serving.relay.upstream import read_credentials
 from support.serving.relay import ScriptedServer, respond
 
 URL, ROW = "http://old.invalid/v1/models/m:predict", {"age": 30, "town": "a"}

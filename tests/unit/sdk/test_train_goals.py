@@ -26,7 +26,7 @@ from sklearn.metrics import mean_pinball_loss
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import StandardScaler
 from sluice._helper import SHARED
-from sluice.services.installation.model_registry import open_workspace
+from sluice.services.installation.registry import open_workspace
 from sluice.services.policy.default_policy import build_quality_gate
 from sluice_components.quantile import find_loss, find_quantile
 from sluice_monitor.performance.scores import LOSS, score_answers

@@ -7,7 +7,7 @@ import sluice
 import yaml
 from sluice._helper import SHARED
 from sluice.services.compare.loss_expression import write_expression
-from sluice.services.installation.model_registry import open_workspace
+from sluice.services.installation.registry import open_workspace
 from sluice.services.policy.default_policy import build_quality_gate
 from sluice_core.loss import RowLoss
 from support.matrix import tasks

@@ -7,7 +7,7 @@ import sluice
 from sklearn.linear_model import LogisticRegression
 from sklearn.tree import DecisionTreeClassifier
 from sluice._helper import SHARED
-from sluice.services.installation.model_registry import open_workspace
+from sluice.services.installation.registry import open_workspace
 from sluice_package.objective import (
     Costs,
     read_objective,

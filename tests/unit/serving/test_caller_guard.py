@@ -3,8 +3,7 @@
 import asyncio
 
 import pytest
-from sluice_serving.caller_guard import GATEWAY_ONLY
-from sluice_serving.middleware import handle_request
+from sluice_serving.middleware import GATEWAY_ONLY, handle_request
 
 INFER, UNLOAD = "/v2/models/loans/infer", "/v2/repository/models/loans/unload"
 BODY = b'{"inputs": [{"name": "x", "shape": [1], "datatype": "FP64", "data": [0.5]}]}'

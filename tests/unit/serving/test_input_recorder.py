@@ -9,8 +9,7 @@ import pytest
 from sluice_features.online import open_store, write_values
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.errors import StoreError
-from sluice_ledger.input_table import BLOCK_BYTES, UNFIT_ROW
-from sluice_ledger.recorded_inputs import is_sampled, iterate_inputs
+from sluice_ledger.recorded_inputs import BLOCK_BYTES, UNFIT_ROW, is_sampled, iterate_inputs
 from sluice_ledger.sqlite import store
 from sluice_package.atomic_write import write_atomically
 from sluice_package.example_requests import build_example_inputs

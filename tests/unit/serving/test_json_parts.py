@@ -3,7 +3,7 @@ import random
 
 import orjson
 import pytest
-from sluice_serving.json_parts import PART_BYTES, load_request
+from sluice_serving.flat_records import PART_BYTES, load_request
 
 VALUES = [1, -2.5e-7, None, True, "a", "a,b", "]", '"data":[1]', "\\", [3], {"data": [4, 5]}]
 

@@ -9,7 +9,7 @@ from http import HTTPStatus
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_serving import admission, http_body, limits, memory_budget, middleware, row_list
+from sluice_serving import admission, http_body, limits, memory_budget, middleware
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.relay.bodies import parse_document
@@ -74,7 +74,7 @@ def check_rows_of(template, rows, most, part=1 << 20):
     """Check a body whose list `rows` continues after the head."""
     text = template.replace("ROWS", json.dumps(rows, indent=1)).encode() + b" " * 1000
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(row_list, "HEAD_BYTES", template.encode().index(b"ROWS") + 5)
+        patch.setattr(limits, "HEAD_BYTES", template.encode().index(b"ROWS") + 5)
         patch.setattr(limits, "_PART_BYTES", part)
         patch.setattr(limits, "MAX_VALUES", 1000)
         patch.setattr(limits, "MAX_ROWS", most)

@@ -5,7 +5,7 @@ from wsgiref.simple_server import make_server
 
 import pytest
 from sluice_core.types import Revision
-from sluice_operator.backend.errors import StorageUnknownError
+from sluice_operator.backend.interface import StorageUnknownError
 from sluice_operator.backend.model_uri import ModelUriResolver
 from sluice_package.digest import MANIFEST
 from sluice_serving.download import DownloadError, download_package

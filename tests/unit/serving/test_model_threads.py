@@ -2,9 +2,9 @@ import asyncio
 import threading
 
 import pytest
-from sluice_serving import model_threads
+from sluice_serving import scheduler
 from sluice_serving.errors import FailedModelError, ModelTimeoutError, OverloadedModelError
-from sluice_serving.model_threads import MAX_THREADS, ModelThreads
+from sluice_serving.scheduler import MAX_THREADS, ModelThreads
 from support.eventually import eventually
 from support.messages import raises
 
@@ -23,7 +23,7 @@ def test_an_endless_loop_is_stopped_at_its_deadline():
 
 
 def test_calls_bypass_a_hung_one_within_the_thread_and_queue_limits(monkeypatch):
-    monkeypatch.setattr(model_threads, "SLOW_SECONDS", 0.01)
+    monkeypatch.setattr(scheduler, "SLOW_SECONDS", 0.01)
     threads, free, begun = ModelThreads(max_waiting=2), threading.Event(), threading.Semaphore(0)
 
     def hang():

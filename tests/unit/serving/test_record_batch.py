@@ -13,10 +13,9 @@ from sluice_package.portable.problems import InvalidInputError
 from sluice_package.portable.table_parser import TableParser
 from sluice_package.schema import Column
 from sluice_package.summary import Summary
-from sluice_serving.record_batch import BatchScorer, RecordBatch
+from sluice_serving.record_batch import BatchScorer, RecordBatch, StreamRows
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.served_model import ServedModel
-from sluice_serving.stream_rows import StreamRows
 from support.ledger.outcomes import predicted_classes
 from support.models.packages import loan_model, loan_package
 from support.models.view_packages import DEBTS, debt_package

@@ -8,8 +8,8 @@ from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.json_rows import NamedColumns
-from sluice_serving.plain_tensors import PlainTensor
 from sluice_serving.request_parser import RequestParser
+from sluice_serving.tensors import PlainTensor
 from support.messages import raises
 from support.models.packages import LOAN_CONTRACT
 

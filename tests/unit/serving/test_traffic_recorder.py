@@ -24,11 +24,11 @@ from sluice_package.summary import Summary
 from sluice_serving import traffic_recorder
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
+from sluice_serving.monitor_shipper import MAX_SUMMARIES, SummaryQueue
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.review_sampler import BURST_ROWS, ReviewSampler
 from sluice_serving.settings import RuntimeSettings
-from sluice_serving.summary_queue import MAX_SUMMARIES, SummaryQueue
 from sluice_serving.traffic_recorder import TrafficRecorder
 from support.eventually import eventually
 from support.messages import assert_message

@@ -9,8 +9,7 @@ import pytest
 from sluice_ledger.batch import MAX_REPORTED
 from sluice_ledger.records import KpiEvent, Label, Target
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_streams.ledger.outcomes import EVENTS, LABELS, parse_outcomes
-from sluice_streams.ledger.submit import submit_outcomes
+from sluice_streams.ledger.outcomes import EVENTS, LABELS, parse_outcomes, submit_outcomes
 from sluice_topics.formats import Decoder
 from support.ledger.outcomes import arm_outcomes
 from support.ledger.rows import answered

@@ -6,7 +6,7 @@ from decimal import Decimal
 
 import pytest
 from confluent_kafka import Message
-from sluice_streams.values import read_fields
+from sluice_streams.reader import read_fields
 from sluice_topics.changes import UNCHANGED, detect_format, read_change
 from sluice_topics.formats import Decoder
 from support.kafka.registry import encode_avro

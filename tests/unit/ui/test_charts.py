@@ -4,9 +4,8 @@ from datetime import UTC, datetime
 
 import pytest
 from markupsafe import escape
-from sluice_ui.charts import Band, Bars, BarSeries, Chart, Line, Rule
+from sluice_ui.charts import Band, Bars, BarSeries, Chart, Line, Rule, Scale, thin
 from sluice_ui.formats import format_age, format_number, format_percent, format_prose
-from sluice_ui.scales import Scale, thin
 
 MARKUP = '<img src=x onerror="alert(1)">'
 

@@ -18,7 +18,7 @@ from sluice_core.types import GateQuery, Verdict
 from sluice_judge.evidence import Evidence
 from sluice_judge.pairs.rows import Places
 from sluice_judge.pairs.seasons import YEAR_DAYS, update_served
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 TABLES = ("electricity-amounts", "births-amounts", "stops-classes")
 SEASONAL, SEASON, SEASON_MARGINS = "seasonal", range(182, 273), 12

@@ -14,7 +14,7 @@ from record import Claim, Report, options, show
 from sluice_core.types import Arm, CategoryCounts, Cohort, KpiSums, Pairs, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
-from sluice_judge.slot import PLACES
+from sluice_judge.multi_test import PLACES
 from sluice_judge.update import reset_safety, update, update_all
 
 GATES = 5_000

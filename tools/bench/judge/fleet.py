@@ -18,9 +18,9 @@ from sluice_judge.e_values import (
     log_e_value,
 )
 from sluice_judge.hypothesis import GateHypotheses
+from sluice_judge.multi_test import PLACES
 from sluice_judge.ratio import RatioTest, ratio_factors
 from sluice_judge.sequential_test import MixtureTest
-from sluice_judge.slot import PLACES
 
 RATIO = RatioTest()
 

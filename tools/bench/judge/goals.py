@@ -25,7 +25,7 @@ from sluice_judge.gates import build_gate_query, build_hypotheses
 from sluice_judge.pairs.rows import Values
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.tables import PairTable
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 POPULATION, SHADOW_ROWS = 400_000, 48_000
 AMOUNT, DETECT = (

@@ -15,9 +15,9 @@ from detection import Detection
 from fleet import MixtureFleet
 from record import Claim, Options, Report, kept, options, progress, show
 from sluice_judge.bounded_error import log_stakes
+from sluice_judge.bounded_mean import BoundedErrorRatioTest
 from sluice_judge.e_values import FloatArray, log_e_value
 from sluice_judge.error_gain import gain_within, harm_gain
-from sluice_judge.error_ratio import BoundedErrorRatioTest
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.unbounded_mean import MIN_EFFECTIVE_SIZE, log_less, log_mixture, log_more
 

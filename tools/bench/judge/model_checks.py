@@ -14,10 +14,10 @@ import pandas as pd
 from record import Claim, Options, Report, kept, options, progress, show
 from scipy.special import expit
 from sluice_components.evaluate.baseline import build_constant, check_baseline
-from sluice_components.evaluate.fairness import check_fairness
 from sluice_components.evaluate.importance import importances
 from sluice_components.evaluate.leakage_hints import check_leakage
 from sluice_components.evaluate.metrics import measure_all
+from sluice_components.evaluate.slices import check_fairness
 from sluice_components.evaluate.stability import check_constant, check_stability
 from sluice_components.evaluation_report import CheckResult, CheckState
 from sluice_components.holdout_predictions import Predictions, predict_holdout

@@ -15,8 +15,7 @@ from shadow_runs import DAY, PROMOTED, Run, create_rollout, run_until_stopped
 from sluice_core.api.v1alpha1 import BacktestStep, Step
 from sluice_core.tally import ModelObjective
 from sluice_ledger.pair_log import USER_BUCKETS
-from sluice_operator.simulation.pair_log import SimulatedPairs
-from sluice_operator.simulation.shadow import ShadowRollout
+from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 
 RELEASES, NIGHTS, ROWS, MARGIN = 20, 16, 2_000, 2.0
 CHECKS = [night * DAY for night in (1, 2, 4, 8, NIGHTS)]

@@ -12,7 +12,7 @@ import numpy as np
 import pandas as pd
 from real_tables import AMOUNTS, CLASSES, DESIGN, HELD_OUT, RARE, SCORES, Problem
 from scipy.optimize import brentq
-from sluice_core.api.default_gates import MIN_LABELS, MIN_POSITIVES
+from sluice_core.api.defaults import MIN_LABELS, MIN_POSITIVES
 from sluice_core.api.metric import METRICS, Comparison, Metric
 from sluice_core.tally import TallyQuery
 from sluice_judge.e_values import FloatArray

@@ -18,7 +18,7 @@ from sluice_judge.pairs.update import update_pairs
 from sluice_judge.tables import PairTable
 from sluice_judge.update import update
 from sluice_ledger.pair_log import USER_BUCKETS
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 HOUR, SHADOW_DAYS = 3_600, 28
 CONSECUTIVE, RANDOM, INDEPENDENT = LAYOUTS = ("consecutive", "random", "independent")

@@ -17,8 +17,7 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses, fill_gate
 from sluice_judge.update import update
 from sluice_operator.rollout.queries import build_queries
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
-from sluice_operator.simulation.shadow import ShadowRollout
+from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairLog, SimulatedPairs
 
 DAY, DAYS, DAILY_ROWS, BAD_FROM = 86_400, 150, 200, 45
 DISAGREEMENT, MOST_DELAYED = 0.12, 0.02

@@ -19,7 +19,7 @@ import httpx
 from record import Claim, Options, Report, kept, options, show
 from sluice_core.types import Verdict
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import RUNTIME
+from sluice_operator.evidence.prometheus.queries import RUNTIME
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from typing_extensions import override

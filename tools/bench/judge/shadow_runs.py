@@ -13,8 +13,7 @@ from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs.rows import Values
 from sluice_ledger.pair_log import USER_BUCKETS
 from sluice_operator.rollout.status import CONCERN_PAUSES
-from sluice_operator.simulation.pair_log import SimulatedPairs
-from sluice_operator.simulation.shadow import ShadowRollout
+from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 
 DAY = 86_400
 LATE = 30 * DAY

@@ -10,7 +10,7 @@ from sklearn.ensemble import HistGradientBoostingRegressor, RandomForestRegresso
 from sluice_components.evaluate.performance import measure_performance
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_judge.e_values import FloatArray
-from sluice_judge.table_warnings import check_memorized
+from sluice_judge.table_verdict import check_memorized
 from sluice_judge.tables import PairTable
 
 NAMES = (

@@ -16,7 +16,7 @@ from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
 from sluice_judge.pairs.rows import Places
 from sluice_judge.policy import AMOUNT, CLASSIFY, DETECT, SCORE, build_main_gate, list_companions
 from sluice_judge.update import update
-from sluice_operator.simulation.pair_log import SimulatedPairLog, SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 from year_models import Model, Problem
 
 SHIPPED, BLOCKED, UNDECIDED = OUTCOMES = ("shipped", "blocked", "undecided")

@@ -21,7 +21,7 @@ from sklearn.compose import make_column_transformer
 from sklearn.ensemble import HistGradientBoostingClassifier
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import OrdinalEncoder
-from sluice_components.package.variation import measure_variation
+from sluice_components.package.baseline import measure_variation
 from sluice_core.api.incident import Incident
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.status import RevisionStatus
@@ -31,8 +31,7 @@ from sluice_monitor.deployment import Deployment
 from sluice_monitor.drift import DriftChecker, DriftState
 from sluice_monitor.incident import Observation, advance, list_uncovered
 from sluice_monitor.silence import Pauses, judge_silence
-from sluice_package.answer_profile import AnswerProfile
-from sluice_package.profile import profile_frame
+from sluice_package.profile import AnswerProfile, profile_frame
 from sluice_package.reference import Reference
 from sluice_package.summary import Summary, summarize
 from tables import SCHEDULE, build_contract, read_flights

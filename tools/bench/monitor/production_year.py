@@ -29,9 +29,8 @@ import pyarrow.parquet as pq
 from results import Row, build_parser, publish
 from sklearn.ensemble import HistGradientBoostingClassifier
 from sluice.services.project import write_draft
-from sluice.services.rehearse.history.files import TABLE
 from sluice.services.rehearse.history.installation import DAY, Installation
-from sluice.services.rehearse.history.replay import HistoryOptions, Replay
+from sluice.services.rehearse.history.replay import TABLE, HistoryOptions, Replay
 from sluice.services.rehearse.history.table import History
 from sluice_components.project.source import Source
 from sluice_core.api.modelmonitor import Signal

@@ -25,9 +25,8 @@ import pandas as pd
 from real_streams import FAULTS, STREAMS
 from results import Row, build_parser, publish
 from sklearn.ensemble import HistGradientBoostingClassifier, HistGradientBoostingRegressor
-from sluice.services.rehearse.history.files import TABLE
 from sluice.services.rehearse.history.installation import DAY
-from sluice.services.rehearse.history.replay import HistoryOptions, Replay
+from sluice.services.rehearse.history.replay import TABLE, HistoryOptions, Replay
 from sluice.services.rehearse.history.report import HistoryReport, compute_loss
 from sluice_package.objective import Goal, Objective, read_objective
 from typing_extensions import override

@@ -25,8 +25,7 @@ import numpy as np
 import pandas as pd
 import yaml
 from sluice_components.compile import compile_model
-from sluice_components.compile.comparison import find_differences
-from sluice_components.compile.probes import read_columns
+from sluice_components.compile.stage import find_differences, read_columns
 from sluice_components.dataset import read_frame
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.package.stage import build_contract

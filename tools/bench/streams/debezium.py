@@ -24,7 +24,7 @@ import pyarrow as pa
 from psycopg.rows import dict_row
 from scoring_rig import eventually, report
 from sluice_components.draft.changes import state_changes
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.views.history import compute_features
 from sluice_components.materialize.stage import fill_view

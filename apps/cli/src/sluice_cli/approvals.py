@@ -15,7 +15,7 @@ from sluice.services.approvals.requests import list_requests, read_request
 from sluice.services.approvals.results import ApprovalRequest, DecisionResult, format_time
 from sluice.services.approvals.sheet import Sheet
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
 from sluice.services.rollouts.next_action import NextAction
@@ -31,7 +31,7 @@ from sluice_cli.output import (
     print_warning,
     render_table,
 )
-from sluice_cli.rollout_summary import format_action
+from sluice_cli.rollout_view import format_action
 
 
 class Selection(NamedTuple):

@@ -8,8 +8,8 @@ from dataclasses import asdict
 
 from rich.markup import escape
 from rich.table import Table
-from sluice.services.backup import tasks, view
-from sluice.services.backup.verify_method import Method
+from sluice.services.backup import catalog, tasks
+from sluice.services.backup.choices import Method
 
 from sluice_cli.options import Output
 from sluice_cli.output import console, print_json, print_line, print_warning
@@ -39,13 +39,13 @@ def create(
     """Create a backup, verify it if there is a method, then delete all but the newest `keep`."""
     backup = tasks.create(location, installation)
     if output is not Output.JSON:
-        print_line(f"{CREATED.format(name=backup.name)}: {view.format_effort(backup.manifest)}")
+        print_line(f"{CREATED.format(name=backup.name)}: {catalog.format_effort(backup.manifest)}")
     verification, pruned = tasks.verify_and_prune(backup, method, keep)
     if output is Output.JSON:
-        print_json(view.describe(backup.manifest, verification) | asdict(pruned))
+        print_json(catalog.describe(backup.manifest, verification) | asdict(pruned))
         return
     if verification:
-        print_line(view.format_verification(backup.name, verification))
+        print_line(catalog.format_verification(backup.name, verification))
     for name in pruned.deleted:
         print_line(f"Deleted backup {name}")
 
@@ -54,11 +54,11 @@ def show(location: str, max_age_hours: float | None, output: Output) -> None:
     """List the backups, and fail if none is recent enough."""
     entries = tasks.list_entries(location)
     if output is Output.JSON:
-        print_json([view.describe_entry(entry) for entry in entries])
+        print_json([catalog.describe_entry(entry) for entry in entries])
     elif entries:
-        table = Table(*view.COLUMNS, box=None, pad_edge=False)
+        table = Table(*catalog.COLUMNS, box=None, pad_edge=False)
         for entry in entries:
-            table.add_row(*view.format_row(entry))
+            table.add_row(*catalog.format_row(entry))
         console.print(table)
     else:
         print_line(escape(f"There are no backups at {location}"))
@@ -72,9 +72,9 @@ def verify(location: str, name: str, method: Method, output: Output) -> None:
     backup = tasks.find(location, name)
     verification = tasks.verify(backup, method)
     if output is Output.JSON:
-        print_json(view.describe(backup.manifest, verification))
+        print_json(catalog.describe(backup.manifest, verification))
     else:
-        print_line(view.format_verification(backup.name, verification))
+        print_line(catalog.format_verification(backup.name, verification))
 
 
 @exit_on_sigterm()

@@ -1,7 +1,11 @@
 """Prints the result of a comparison."""
 
-from sluice.services.compare.report import list_remarks, tabulate_gates, tabulate_metrics
-from sluice.services.compare.result import ComparisonResult
+from sluice.services.compare.result import (
+    ComparisonResult,
+    list_remarks,
+    tabulate_gates,
+    tabulate_metrics,
+)
 from sluice.services.messages.text import to_one_line
 
 from sluice_cli.backtest import print_verdict, print_wrapped

@@ -27,7 +27,7 @@ from sluice_cli.output import (
     print_heading,
     print_text,
 )
-from sluice_cli.rollout_summary import render_summary
+from sluice_cli.rollout_view import render_summary
 from sluice_cli.rollouts import show_changes
 
 INTERRUPTED_MESSAGE = "interrupted; all processes of the demo have stopped"

@@ -58,7 +58,7 @@ def explain_attempt(
     record = load_attempt(file or target, name, attempt)
     decisions = select_decisions(record, at)
     if html is not None:
-        from sluice.services.rollout_page.report import write_report  # noqa: PLC0415 - slow to import
+        from sluice.services.rollout_page.page import write_report  # noqa: PLC0415 - slow to import
 
         write_report(html, record, decisions)
     if output is Output.JSON:

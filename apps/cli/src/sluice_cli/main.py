@@ -46,8 +46,7 @@ from sluice_cli.commands import (
     token,
     verify,
 )
-from sluice_cli.group import Group, MainGroup
-from sluice_cli.help import INSTALL_ALL, is_compare_only
+from sluice_cli.group import INSTALL_ALL, Group, MainGroup, is_compare_only
 
 app = typer.Typer(
     name="sluice",
@@ -133,7 +132,7 @@ def main() -> None:
     except Exception as error:
         # slow to import
         from rich.markup import escape  # noqa: PLC0415
-        from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error  # noqa: PLC0415
+        from sluice.services.messages.errors import KNOWN_ERRORS, format_error  # noqa: PLC0415
 
         from sluice_cli.output import err_console  # noqa: PLC0415
 

@@ -39,12 +39,7 @@ from sluice_cli.output import (
     print_text,
     print_warning,
 )
-from sluice_cli.rollout_summary import (
-    choose_style,
-    format_action,
-    render_summary,
-)
-from sluice_cli.rollout_view import render_rollout
+from sluice_cli.rollout_view import choose_style, format_action, render_rollout, render_summary
 
 if TYPE_CHECKING:  # slow to import
     from sluice.services.rollouts.actions import ActionResult

@@ -11,7 +11,7 @@ import uvicorn
 from sluice.services.installation.cluster.pod_sessions import PodSessions
 from sluice.services.installation.registry import find_user_registry
 from sluice.services.installation.target import Backends
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.messages.errors import KNOWN_ERRORS, format_error
 from sluice_base.listening import listen
 from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send

@@ -7,8 +7,8 @@ from typing import Final
 
 from fastapi import APIRouter, FastAPI, Request
 from fastapi.exceptions import RequestValidationError
-from sluice.services.installation.kept_lists import KeptLists
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.installation.access import KeptLists
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice_ui.environment import read_stylesheet
 from starlette.exceptions import HTTPException
 from starlette.responses import Response

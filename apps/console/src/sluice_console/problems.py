@@ -8,8 +8,7 @@ from typing import Final, Literal, TypeVar, get_args
 
 from sluice import errors
 from sluice.services.installation.access import is_api_server_down, is_login_rejected
-from sluice.services.messages.error_classes import choose_error_class
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, choose_error_class, format_message
 from sluice_base.masking import hide_passwords
 
 Result = TypeVar("Result")

@@ -1,20 +1,33 @@
 """Renders the console's templates."""
 
 import hashlib
+import re
 from collections.abc import Mapping
 from functools import cache
 from http import HTTPStatus
-from typing import Any
+from typing import Any, Final
 from urllib.parse import quote, urlencode
 
 from jinja2 import Environment
+from sluice.services.rollout_page.offers import COMMANDS
 from sluice_ui.environment import load_environment
 from sluice_ui.formats import format_prose
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from sluice_console.problems import Problem
-from sluice_console.wording import name_buttons
+
+_BUTTONS: Final = {
+    **{f"rollout {key}": f"“{one.label}”" for key, one in COMMANDS.items()},
+    "approvals": "the Approval tab",
+    "monitor": "the Monitor tab",
+    "review": "the Review tab",
+}
+_COMMAND: Final = re.compile(
+    rf"(?P<run>\b[Rr]un )?`sluice (?P<words>{'|'.join(_BUTTONS)})( [a-z0-9][-a-z0-9]*)?`"
+)
+"""A command with options is kept, because a button may do something else."""
+_APPROVAL: Final = re.compile(r"(?:from|with) `sluice approve \S+ --role (\w+)[^`]*`")
 
 
 def build_link(*parts: object, **query: object) -> str:
@@ -52,3 +65,13 @@ def render_problem(request: Request, problem: Problem) -> Response:
     """Render the page for an error. It does not depend on any service."""
     context = {"problem": problem, "user": getattr(request.state, "user", ""), "notice": None}
     return render_page(request, "console/problem.html", problem.status, context)
+
+
+def name_buttons(text: str) -> str:
+    """Return a message that names a button or a tab wherever one does the same as a command."""
+
+    def rename(found: re.Match[str]) -> str:
+        verb = {"Run ": "Use ", "run ": "use "}.get(found["run"], "")
+        return verb + _BUTTONS[found["words"]]
+
+    return _APPROVAL.sub(r"as \1", _COMMAND.sub(rename, str(text)))

@@ -1,22 +1,28 @@
-"""Runs the console on loopback, in a thread of this process."""
+"""Runs the console on loopback, in a thread of this process.
+
+A labeller needs a token of the ledger, but no access to the deployment.
+"""
 
 import errno
 import gc
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from threading import Thread
+from threading import Lock, Thread
 from typing import Final
 
 import uvicorn
+from fastapi import APIRouter
 from sluice.errors import InvalidInputError
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
+from sluice.services.review.queue import ReviewQueue
 from starlette.types import ASGIApp
 
 from sluice_console.app import create_app
 from sluice_console.login import SecretLogin
 from sluice_console.rendering import load_templates
+from sluice_console.screens.review import Desk, add_routes
 
 DEFAULT_PORT: Final = 9080
 _SHUTDOWN_SECONDS: Final = 2
@@ -85,3 +91,33 @@ def _listen(port: int | None) -> socket.socket:
         ) from None
     listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return listener
+
+
+@contextmanager
+def serve_labelling(
+    queue: ReviewQueue, name: str, by: str, port: int, on_saved: Callable[[str], None]
+) -> Iterator[str]:
+    """Serve a deployment's queue during the block, and yield the address with its secret.
+
+    Args:
+        queue: The open queue.
+        name: The name of the deployment.
+        by: The name to record with each label.
+        port: The port on 127.0.0.1, or 0 for a free one.
+        on_saved: Receives the key of each row that gets a label.
+
+    Raises:
+        InvalidInputError: The port is not available.
+    """
+    lock, router = Lock(), APIRouter()
+    login = SecretLogin(Target(), user=by, command="sluice review label")
+
+    @contextmanager
+    def use_queue() -> Iterator[ReviewQueue]:
+        with lock:
+            yield queue
+
+    desk = Desk(name=name, open_queue=use_queue, on_saved=on_saved)
+    add_routes(router, "/", lambda: desk)
+    with serve_app(create_app(login, routers=[router]), login.secret, port) as address:
+        yield address

@@ -24,7 +24,7 @@ from sluice_monitor.performance.check import report_performance
 from sluice_monitor.performance.kpi import report_kpis
 from sluice_monitor.silence import judge_silence
 from sluice_monitor.state import MonitorState
-from sluice_monitor.terms import Terms
+from sluice_monitor.wording import Terms
 
 PLOTTED_COLUMNS: Final = 8
 """The number of inputs whose bins are included in the status."""

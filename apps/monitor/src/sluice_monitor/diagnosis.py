@@ -26,9 +26,9 @@ from sluice_package.variation import DAY
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.drift import judge_drifted_inputs
-from sluice_monitor.drift_message import MAX_NAMES, format_names
 from sluice_monitor.performance.history import MIN_ROWS
 from sluice_monitor.performance.scores import CAPPED, EXPECTED, ROWS, VARIANCE, score_answers
+from sluice_monitor.wording import MAX_NAMES, format_names
 
 FALSE_FINDINGS: Final = 0.01
 """The probability that noise alone makes an input a cause."""

@@ -1,6 +1,6 @@
 """Detects input drift, prediction drift and rejected rows for one model. Performs no I/O."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, TypeAlias
@@ -9,23 +9,24 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_core.api.modelmonitor import INFORMATIONAL, ColumnStatus, Signal, rank_column
 from sluice_core.api.monitor import Monitor
-from sluice_package.bins import NEW, Bins, CategoryBins, NumberBins
+from sluice_package.bins import MISSING, NEW, Bins, CategoryBins, NumberBins
 from sluice_package.reference import CONFIDENCE, Reference
 from sluice_package.summary import Summary
 from sluice_package.variation import Swings
 
 from sluice_monitor.column_drift import MIN_ROWS, YEAR, Change, ColumnState, DriftTest
-from sluice_monitor.drift_message import (
+from sluice_monitor.event_clock import EventClock
+from sluice_monitor.finding import Finding
+from sluice_monitor.performance.alarm import MINOR_FACTOR
+from sluice_monitor.proven_traffic import ProvenTraffic
+from sluice_monitor.wording import (
+    PACKAGE,
+    Terms,
     format_change,
     format_drift,
     format_names,
     format_refusals,
 )
-from sluice_monitor.event_clock import EventClock
-from sluice_monitor.finding import Finding
-from sluice_monitor.harmless_drift import find_negligible, is_slight, mark_informational
-from sluice_monitor.proven_traffic import ProvenTraffic
-from sluice_monitor.terms import PACKAGE, Terms
 
 INPUT_SHARE: Final = 0.4
 ANSWER_SHARE: Final = 0.1
@@ -39,6 +40,10 @@ MINOR_IMPACT: Final = 0.02
 MINOR_ANSWER_CHANGE: Final = 0.05
 _NONE_REFUSED: Final = CategoryBins(counts=(0, 0, 10**9))
 """Rejected rows are counted as missing predictions."""
+
+NEGLIGIBLE_IMPORTANCE: Final = 0.01
+MAX_NEGLIGIBLE_TOTAL: Final = 0.02
+"""The total importance at which negligible inputs matter in combination."""
 
 
 class Part(StrEnum):
@@ -168,8 +173,8 @@ class DriftChecker:
         inputs, answers = self._describe(state, Part.INPUTS), self._describe(state, Part.ANSWERS)
         unchecked = self._find_obstacle(state, Part.ANSWERS, answers)
         if not unchecked and (harmless := self._find_harmless(state, inputs, answers)):
-            inputs = mark_informational(inputs, harmless)
-            answers = mark_informational(answers, [one.name for one in answers if one.alarm])
+            inputs = _mark_informational(inputs, harmless)
+            answers = _mark_informational(answers, [one.name for one in answers if one.alarm])
         answers = _mark_seasonal(answers, inputs, state)
         findings = (
             self._judge_refusals(state),
@@ -182,12 +187,12 @@ class DriftChecker:
         self, state: DriftState, inputs: Sequence[ColumnStatus], answers: Sequence[ColumnStatus]
     ) -> set[str]:
         """Return the negligible inputs that drifted, unless the predictions show an effect."""
-        negligible = find_negligible(inputs, self._reference.importances)
+        negligible = _find_negligible(inputs, self._reference.importances)
         is_only_cause = negligible == {one.name for one in inputs if one.alarm}
         for name in (one.name for one in answers if one.alarm and negligible):
             change = self._tests[Part.ANSWERS][name].describe(state.columns[Part.ANSWERS][name])
             if not (
-                is_only_cause and change and is_slight(self._reference, name, change, self._spec)
+                is_only_cause and change and _is_slight(self._reference, name, change, self._spec)
             ):
                 return set()
         return negligible
@@ -400,3 +405,39 @@ def _judge_answers(answers: Sequence[ColumnStatus]) -> Finding:
         causes={one.name: one.change for one in drifted},
         is_minor=all(one.seasonal or one.change < MINOR_ANSWER_CHANGE for one in drifted),
     )
+
+
+def _find_negligible(inputs: Sequence[ColumnStatus], importances: Mapping[str, float]) -> set[str]:
+    """Return the drifted inputs whose importance is known and negligible."""
+    drifted = {one.name: importances.get(one.name, 1) for one in inputs if one.alarm}
+    negligible = {name: share for name, share in drifted.items() if share < NEGLIGIBLE_IMPORTANCE}
+    return set(negligible) if sum(negligible.values()) < MAX_NEGLIGIBLE_TOTAL else set()
+
+
+def _is_slight(reference: Reference, name: str, change: Change, spec: Monitor) -> bool:
+    """Return whether predictions or confidences moved much less than the model's usual error.
+
+    Many confidences that move from 0.996 to 0.993 are a large share of the rows, but a tiny
+    distance. The distance is the area between the two distribution functions (Wasserstein).
+    """
+    if reference.performance is None or reference.performance.is_outdated:
+        return False
+    bins, distance = reference.answers[name], change.size
+    if isinstance(bins, NumberBins):
+        tails = change.differences[1:-1]
+        below, above = tails[[0, -1]]
+        distance = float(np.diff(bins.edges) @ (tails[1:] + tails[:-1])) / 2
+        if name == CONFIDENCE:
+            distance += below * bins.edges[0] + above * (1 - bins.edges[-1])
+        elif below + above + change.differences[MISSING] > spec.min_drift:
+            return False  # a number outside the known range can be any distance away
+    return bool(distance < MINOR_FACTOR * spec.min_decay * reference.performance.loss)
+
+
+def _mark_informational(
+    columns: Sequence[ColumnStatus], names: Collection[str]
+) -> tuple[ColumnStatus, ...]:
+    """Turn the alarms of the named columns into information, and rank all columns again."""
+    changes = {"alarm": False, "informational": True}
+    marked = (one.model_copy(update=changes) if one.name in names else one for one in columns)
+    return tuple(sorted(marked, key=rank_column))

@@ -1,11 +1,16 @@
-"""Decides when an incident opens, what it records and when it closes. Performs no I/O."""
+"""Decides when an incident opens, what it records and when it closes. Performs no I/O.
 
-from collections.abc import Sequence
+One decay reaches more measures and segments as its labels arrive, and its estimate varies. Neither
+is news.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Final
 
 from sluice_core.api.incident import (
+    MAX_CAUSES,
     MAX_ENTRIES,
     MAX_EVIDENCE,
     Cause,
@@ -19,12 +24,12 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.text import format_message
 
 from sluice_monitor.assessment import Assessment
-from sluice_monitor.causes import ONSET, drop_ended, hide_known, list_causes, merge_causes
 from sluice_monitor.deployment import Deployment
-from sluice_monitor.drift_message import format_names
+from sluice_monitor.drift import judge_drifted_inputs
+from sluice_monitor.earlier import EARLIER_CAUSE
 from sluice_monitor.finding import Finding
-from sluice_monitor.further_decay import has_further_decay, list_unsettled
 from sluice_monitor.runbook import RUNBOOK, format_link
+from sluice_monitor.wording import format_names
 
 WARNING, INFO = "warning", "info"
 MAX_QUIET: Final = timedelta(days=1)
@@ -39,6 +44,17 @@ _OF_DEPLOYMENT: Final = frozenset({Signal.OVERRIDE, Signal.SILENCE})
 _RECOVERED: Final = ". No longer in alarm: "
 _MAX_HEADLINE: Final = 400
 """The characters of a summary that leave room for the names of what has recovered."""
+
+ONSET: Final = timedelta(days=1)
+"""Alarms that begin within this time belong to the same fault."""
+
+SEPARATE: Final = timedelta(days=8)
+"""Alarms that are further apart than this have separate faults. It includes a weekly upload."""
+MIN_GROWTH: Final = 0.25
+"""A size must also grow by this much, because small ones double at random."""
+_OF_LABELS: Final = frozenset({Signal.DECAY, Signal.LABEL_SHIFT})
+_OF_ALL_ROWS: Final = frozenset({"accuracy", "mae", "pinball", "custom-loss", "skill", "labels"})
+"""The causes that concern the whole model, instead of one class or segment."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,7 +73,7 @@ def list_uncovered(latest: Incident | None, seen: Observation) -> tuple[Finding,
     """Return the alarms that no open incident covers and that no user has dismissed."""
     if latest and latest.status.state is not IncidentState.CLOSED:
         return ()
-    return hide_known(seen.found, _list_dismissed(latest, seen.deployment.stable.name)).alarms
+    return _hide_known(seen.found, _list_dismissed(latest, seen.deployment.stable.name)).alarms
 
 
 def _list_dismissed(incident: Incident | None, revision: str) -> tuple[Cause, ...]:
@@ -72,9 +88,9 @@ def advance(incident: Incident, previous: Incident | None, seen: Observation) ->
     """Return the next status of an incident. A new incident has an empty status."""
     status = incident.status if incident.status.opened_at else _open(incident, previous, seen)
     if incident.spec.revision == seen.deployment.stable.name:
-        status = status.model_copy(update={"dismissed": drop_ended(status.dismissed, seen.found)})
+        status = status.model_copy(update={"dismissed": _drop_ended(status.dismissed, seen.found)})
         status = status.model_copy(update={"model": seen.deployment.model})
-        seen = replace(seen, found=hide_known(seen.found, status.dismissed))
+        seen = replace(seen, found=_hide_known(seen.found, status.dismissed))
     elif any(one.signal is Signal.SILENCE and one.is_over for one in seen.found.findings):
         others = tuple(one for one in status.dismissed if one.signal != Signal.SILENCE)
         status = status.model_copy(update={"dismissed": others})
@@ -109,7 +125,7 @@ def _open(incident: Incident, previous: Incident | None, seen: Observation) -> I
     status = IncidentStatus(opened_at=seen.now, dismissed=before.dismissed)
     if before.resolution != "Superseded":
         return status
-    news = hide_known(seen.found, merge_causes(*before.dismissed, *before.causes))
+    news = _hide_known(seen.found, _merge_causes(*before.dismissed, *before.causes))
     return _take_alarms(status, replace(seen, found=news))
 
 
@@ -131,7 +147,7 @@ def _follow(
     if revision != deployment.stable.name and not _outlasts_promotion(status, seen):
         message = f"{deployment.stable.uri} was promoted and replaced {revision}"
         return _close(status, "Replaced", message, seen.now)
-    if _has_new_fault(status, seen) or has_further_decay(status, seen.found, seen.now):
+    if _has_new_fault(status, seen) or _has_further_decay(status, seen.found, seen.now):
         return _close(
             status, "Superseded", "A new incident was opened for a further change", seen.now
         )
@@ -140,7 +156,7 @@ def _follow(
 
 
 def _find_new_override(status: IncidentStatus, seen: Observation) -> Finding | None:
-    news = hide_known(seen.found, merge_causes(*status.dismissed, *status.causes)).alarms
+    news = _hide_known(seen.found, _merge_causes(*status.dismissed, *status.causes)).alarms
     return next((one for one in news if one.signal is Signal.OVERRIDE), None)
 
 
@@ -156,7 +172,7 @@ def _has_new_fault(status: IncidentStatus, seen: Observation) -> bool:
     if status.severity != WARNING or (_is_at_onset(status, seen) and not status.quiet_since):
         return False
     expected = {Signal.ANSWER_DRIFT} if status.quiet_since else _CONSEQUENCES
-    news = hide_known(seen.found, status.causes).alarms
+    news = _hide_known(seen.found, status.causes).alarms
     return any(not one.is_minor and one.signal not in expected for one in news)
 
 
@@ -189,9 +205,9 @@ def _take_alarms(status: IncidentStatus, seen: Observation) -> IncidentStatus:
     has_decayed = Signal.DECAY in status.signals
     if found.diagnosis and (not has_decayed or found.verdicts[Signal.DECAY][0]):
         changes["diagnosis"] = tuple(map(format_message, found.diagnosis))
-    unsettled = list_unsettled(status, found, seen.now)
+    unsettled = _list_unsettled(status, found, seen.now)
     causes = (c for c in unsettled if _is_at_onset(status, seen) or c.signal in _CONSEQUENCES)
-    changes["causes"] = merge_causes(*status.causes, *causes)
+    changes["causes"] = _merge_causes(*status.causes, *causes)
     worst = found.alarms[0]
     severity = INFO if worst.is_minor else WARNING
     if status.severity not in {severity, WARNING}:
@@ -260,7 +276,7 @@ def _list_recovered(status: IncidentStatus, found: Assessment) -> list[str]:
     known = {one.name for one in status.evidence}
     known |= {one.name for one in status.causes if one.signal in _DRIFTS}
     drifting = {one.name for one in (*found.inputs, *found.answers) if one.alarm}
-    drifting |= {one.name for one in list_causes(found) if one.signal in _DRIFTS}
+    drifting |= {one.name for one in _list_causes(found) if one.signal in _DRIFTS}
     return [*sorted(known - drifting), *sorted(status.ended_signals - _DRIFTS)]
 
 
@@ -314,7 +330,7 @@ def _take_actions(status: IncidentStatus, incident: Incident, seen: Observation)
             status = status.model_copy(update={"state": IncidentState.ACKNOWLEDGED})
         elif action.verb is IncidentVerb.CLOSE:
             status = _close(status, "Dismissed", f"Closed by {action.by}", seen.now)
-            causes = merge_causes(*status.dismissed, *status.causes, *list_causes(seen.found))
+            causes = _merge_causes(*status.dismissed, *status.causes, *_list_causes(seen.found))
             status = status.model_copy(update={"dismissed": causes})
     return status
 
@@ -329,3 +345,92 @@ def _record(status: IncidentStatus, entries: Sequence[TimelineEntry]) -> Inciden
     """Append timeline entries. A timeline that is too long keeps its beginning and end."""
     timeline, half = (*status.timeline, *entries), MAX_ENTRIES // 2
     return status.model_copy(update={"timeline": timeline[:half] + timeline[half:][-half:]})
+
+
+def _list_causes(found: Assessment) -> Iterator[Cause]:
+    """Yield the causes of all alarms."""
+    for alarm in found.alarms:
+        for name, size in _get_sizes(alarm).items():
+            yield Cause(signal=alarm.signal, name=name, size=round(size, 3))
+
+
+def _merge_causes(*causes: Cause) -> tuple[Cause, ...]:
+    """Return each cause once, with its largest size."""
+    greatest = {(one.signal, one.name): one for one in sorted(causes, key=lambda one: one.size)}
+    return tuple(greatest[key] for key in sorted(greatest))[:MAX_CAUSES]
+
+
+def _drop_ended(causes: Iterable[Cause], found: Assessment) -> tuple[Cause, ...]:
+    """Return the causes that are still in alarm or whose state is unknown."""
+    unknown = {one.signal for one in found.findings if not (one.alarm or one.is_over)}
+    lasting = {(cause.signal, cause.name) for cause in _list_causes(found)}
+    return tuple(c for c in causes if c.signal in unknown or (c.signal, c.name) in lasting)
+
+
+def _hide_known(found: Assessment, known: Iterable[Cause]) -> Assessment:
+    """Suppress the alarms of known causes, unless their size has doubled."""
+    limits = {(one.signal, one.name): _double(one.size) for one in known}
+
+    def hide(alarm: Finding) -> Finding:
+        sizes = _get_sizes(alarm)
+        news = {n: size for n, size in sizes.items() if size > limits.get((alarm.signal, n), -1)}
+        columns = [one for one in found.inputs if one.name in news]
+        if alarm.signal is Signal.INPUT_DRIFT and columns and news != sizes:
+            alarm = judge_drifted_inputs(columns)
+        return replace(alarm, alarm=bool(news), causes=news)
+
+    return replace(found, findings=tuple(hide(one) if one.alarm else one for one in found.findings))
+
+
+def _double(size: float) -> float:
+    """Double a size. A fraction above one third moves halfway to 1 instead."""
+    return min(2 * size, (1 + size) / 2) if size < 1 else 2 * size
+
+
+def _get_sizes(alarm: Finding) -> dict[str, float]:
+    return {name: abs(size) for name, size in alarm.causes.items()} or {"": 1}
+
+
+def _has_further_decay(status: IncidentStatus, found: Assessment, now: datetime) -> bool:
+    """Return whether the labels show something clearly worse than the reported decay."""
+    age = _find_age(status, now)
+    return age is not None and any(
+        (age > ONSET and _is_worse(one, status, is_separate=age > SEPARATE))
+        or _has_returned(one, status, now)
+        for one in found.alarms
+        if one.signal in _OF_LABELS and not one.is_minor
+    )
+
+
+def _list_unsettled(status: IncidentStatus, found: Assessment, now: datetime) -> Iterator[Cause]:
+    """Yield the causes, except those that keep their reported size, so that slow growth shows."""
+    age = _find_age(status, now)
+    known = {(one.signal, one.name) for one in status.causes if one.signal in _OF_LABELS}
+    settled = known if age is not None and age > ONSET else set()
+    return (one for one in _list_causes(found) if (one.signal, one.name) not in settled)
+
+
+def _find_age(status: IncidentStatus, now: datetime) -> timedelta | None:
+    """Return the time since a warning first included decay, if it has."""
+    if status.warned_at is None or Signal.DECAY not in status.signals:
+        return None
+    return now - max(status.warned_at, status.decay_joined_at or status.warned_at)
+
+
+def _is_worse(alarm: Finding, status: IncidentStatus, *, is_separate: bool) -> bool:
+    known = {one.name: one.size for one in status.causes if one.signal == alarm.signal}
+    if known.keys() == {EARLIER_CAUSE} and alarm.causes.keys() - known.keys():
+        return True  # the stable revision's own labels now prove what was only feared
+    return any(
+        abs(size) > known[name] + max(known[name], MIN_GROWTH)
+        if name in known
+        else is_separate and name in _OF_ALL_ROWS
+        for name, size in alarm.causes.items()
+    )
+
+
+def _has_returned(alarm: Finding, status: IncidentStatus, now: datetime) -> bool:
+    if alarm.signal is not Signal.DECAY or alarm.signal not in status.ended_signals:
+        return False
+    ended = max(one.at or now for one in status.timeline if one.reason == f"{alarm.signal}Ended")
+    return now - ended > SEPARATE

@@ -11,11 +11,10 @@ from sluice_core.api.server import Server, ServerResponse
 from sluice_ledger.logs import LATE, LoggedVersion
 from sluice_ledger.monitoring import LabelledAnswer, SummaryPage
 from sluice_ledger.prediction_log import LoggedPrediction, PredictionPage
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.holdout import HoldoutPerformance, parse_performance
 from sluice_package.objective import Goal, Objective
-from sluice_package.profile import Profile
+from sluice_package.profile import AnswerProfile, Profile
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.summary import summarize

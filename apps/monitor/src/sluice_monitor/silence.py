@@ -10,9 +10,9 @@ from sluice_core.api.scalars import format_with_days
 from sluice_package.variation import DAY, HOUR
 
 from sluice_monitor.column_drift import LEARNING_SECONDS
-from sluice_monitor.cycles import HALF_LIFE_SECONDS
 from sluice_monitor.finding import Finding
-from sluice_monitor.terms import PACKAGE, Terms
+from sluice_monitor.windows import HALF_LIFE_SECONDS
+from sluice_monitor.wording import PACKAGE, Terms
 
 MARGIN: Final = 3
 """The limit, as a multiple of the longest usual pause."""

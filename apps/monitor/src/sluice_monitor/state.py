@@ -17,9 +17,9 @@ from sluice_monitor.drift import DriftState
 from sluice_monitor.event_clock import EventClock
 from sluice_monitor.finding import Finding
 from sluice_monitor.logged import LogBaseline
-from sluice_monitor.performance.anchors import Anchors
 from sluice_monitor.performance.check import PerformanceState
 from sluice_monitor.performance.kpi import KpiState
+from sluice_monitor.performance.objective import Anchors
 from sluice_monitor.proven_traffic import ProvenTraffic
 from sluice_monitor.silence import Pauses
 

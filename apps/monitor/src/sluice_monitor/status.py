@@ -16,11 +16,11 @@ from sluice_core.text import format_message
 
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
-from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance.history import to_datetime
 from sluice_monitor.performance.segments import name_segment
 from sluice_monitor.state import MonitorState
+from sluice_monitor.wording import format_names
 
 _WAITING: Final = frozenset({"TooFewRows", "WarmingUp", "NoReference", "NoRevision", "CatchingUp"})
 """Reasons that resolve without intervention."""

@@ -12,10 +12,8 @@ from sluice_pipelines.errors import PipelineFailedError, RunFailedError
 from sluice import errors
 from sluice._environment_defaults import TEMPORARY_DEFAULTS
 from sluice._interrupts import protect_imports
-from sluice.services.messages.error_classes import choose_error_class
-from sluice.services.messages.error_messages import KNOWN_ERRORS, build_text
-from sluice.services.messages.python_wording import render
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.errors import KNOWN_ERRORS, build_text, choose_error_class
+from sluice.services.messages.python_wording import parse_stored, render
 
 P = ParamSpec("P")
 R = TypeVar("R")

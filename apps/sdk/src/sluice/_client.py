@@ -1,8 +1,7 @@
 """The client for a local installation or a cluster."""
 
 from sluice._approvals import Approvals
-from sluice._audit_log import AuditLogIntegrity
-from sluice._audit_trail import AuditQuestions
+from sluice._audit import AuditLogIntegrity, AuditQuestions
 from sluice._batches import Batches
 from sluice._deployments import Deployments
 from sluice._erasures import Erasures

@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
-from sluice._durations import Seconds
-from sluice._options import map_flags, require_text
+from sluice._options import Seconds, map_flags, require_text
 from sluice._rollout import Rollout, parse_timeout
 from sluice._rollout_results import RolloutPlan, RolloutStatus, build_status
 from sluice.errors import InvalidInputError

@@ -96,8 +96,7 @@ class Features(ClientBase):
             models: Follow the views of these models instead.
             store: The URL of the online store.
         """
-        from sluice.services.features.filling import FillRequest
-        from sluice.services.features.following import follow_features
+        from sluice.services.features.filling import FillRequest, follow_features
 
         request = FillRequest(names=to_names(views), models=_to_uris(models))
         scope = self._build_scope(project, store)

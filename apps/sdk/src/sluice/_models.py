@@ -352,7 +352,7 @@ class Models(ClientBase):
 
     def _locate_model(self, model: ModelReference, registry: str = "") -> "ModelSettings":
         """Return where to find a model. A version is read from the registry that it came from."""
-        from sluice.services.installation.model_registry import tracking_uri
+        from sluice.services.installation.registry import tracking_uri
         from sluice.services.installation.target import Target
         from sluice.services.predict.settings import ModelSettings
 

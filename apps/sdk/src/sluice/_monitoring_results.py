@@ -9,13 +9,12 @@ from typing import TYPE_CHECKING, Any, Final, Self
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
 from sluice._display import build_frame, format_card, format_table
-from sluice._durations import Seconds
+from sluice._options import Seconds
 from sluice._rollout import parse_timeout, show_progress
 from sluice.errors import RolloutError, TrainingError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
-from sluice.services.messages.python_wording import render_stored
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.python_wording import parse_stored, render_stored
 from sluice.services.messages.text import hide_passwords
 
 if TYPE_CHECKING:

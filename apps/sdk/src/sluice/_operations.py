@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 from sluice._base import ClientBase, PathLike, make_absolute
 from sluice._boundary import public, translate_errors
-from sluice._durations import Seconds, to_seconds
 from sluice._operation_results import (
     Backup,
     Diagnosis,
@@ -24,7 +23,7 @@ from sluice._operation_results import (
     build_diagnosis,
     build_impact,
 )
-from sluice._options import map_flags, require_text, to_location, to_names
+from sluice._options import Seconds, map_flags, require_text, to_location, to_names, to_seconds
 from sluice._rollout import show_progress
 from sluice.errors import InvalidInputError
 from sluice.services import defaults
@@ -345,8 +344,8 @@ class Operations(ClientBase):
             keep: Afterwards, delete all but this number of the newest backups.
             progress: Whether to print the progress to standard error.
         """
-        from sluice.services.backup import tasks, view
-        from sluice.services.backup.verify_method import Method
+        from sluice.services.backup import catalog, tasks
+        from sluice.services.backup.choices import Method
 
         installation = replace(
             self._locate_parts(ledger, mlflow, skip),
@@ -358,15 +357,15 @@ class Operations(ClientBase):
         with translate_errors(_BACKUP), show_progress(is_shown=progress):
             created = tasks.create(to_location(location, "location"), installation)
             verification, pruned = tasks.verify_and_prune(created, method, kept)
-        return build_backup(view.describe(created.manifest, verification) | asdict(pruned))
+        return build_backup(catalog.describe(created.manifest, verification) | asdict(pruned))
 
     @public
     def backups(self, location: PathLike) -> list[Backup]:
         """Return the backups at a location, oldest first, including incomplete and damaged ones."""
-        from sluice.services.backup import tasks, view
+        from sluice.services.backup import catalog, tasks
 
         entries = tasks.list_entries(to_location(location, "location"))
-        return [build_backup(view.describe_entry(entry)) for entry in entries]
+        return [build_backup(catalog.describe_entry(entry)) for entry in entries]
 
     @public
     def verify_backup(
@@ -387,13 +386,13 @@ class Operations(ClientBase):
                 `restore`, and falls back to `checksum` with a warning.
             progress: Whether to print the progress to standard error.
         """
-        from sluice.services.backup import tasks, view
-        from sluice.services.backup.verify_method import Method
+        from sluice.services.backup import catalog, tasks
+        from sluice.services.backup.choices import Method
 
         chosen = _choose(Method, method, "method")
         with translate_errors(_BACKUP), show_progress(is_shown=progress):
             found = tasks.find(to_location(location, "location"), require_text(name, "name"))
-            return build_backup(view.describe(found.manifest, tasks.verify(found, chosen)))
+            return build_backup(catalog.describe(found.manifest, tasks.verify(found, chosen)))
 
     @public
     def restore(
@@ -431,7 +430,7 @@ class Operations(ClientBase):
         return Restoration(name=restored, files=files, notes=notes)
 
     def _locate_parts(self, ledger: str, mlflow: str, skip: Iterable[str]) -> "Installation":
-        from sluice.services.backup.part import Part
+        from sluice.services.backup.choices import Part
         from sluice.services.backup.tasks import Installation
 
         skipped = [_choose(Part, one, "skip") for one in to_names(skip)]

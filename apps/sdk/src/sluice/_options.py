@@ -2,11 +2,20 @@
 
 import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from datetime import timedelta
+from numbers import Real
+from typing import TypeAlias
+
+from sluice_base.errors import InvalidValueError
+from sluice_base.times import parse_duration
 
 from sluice._base import make_absolute
 from sluice.errors import InvalidInputError
 from sluice.services.messages.notices import warn
 from sluice.services.messages.python_wording import render_stored
+
+Seconds: TypeAlias = float | str | timedelta
 
 
 def require_text(value: object, argument: str) -> str:
@@ -46,3 +55,21 @@ def map_flags(*arguments: str, **renamed: str) -> dict[str, str]:
     """Return the argument for each flag. A keyword is a flag whose argument has another name."""
     names = dict(zip(arguments, arguments, strict=True)) | renamed
     return {f"--{flag.replace('_', '-')}": argument for flag, argument in names.items()}
+
+
+def to_seconds(value: object, argument: str) -> float:
+    """Return the seconds of a number, a `timedelta` or a text such as `10m`.
+
+    Raises:
+        InvalidInputError: The value is none of these, or is negative.
+    """
+    with suppress(InvalidValueError):
+        span = parse_duration(value) if isinstance(value, str) else value
+        seconds = span.total_seconds() if isinstance(span, timedelta) else span
+        if isinstance(seconds, Real) and float(seconds) >= 0:
+            return float(seconds)
+    raise InvalidInputError(
+        f"`{argument}` is {value!r}",
+        hint="pass a number of seconds, or a duration such as '10m' or '7d'",
+        code="InvalidValue",
+    )

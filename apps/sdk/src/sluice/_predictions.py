@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from sluice._base import PathLike
 from sluice._boundary import public
-from sluice._durations import Seconds, to_seconds
 from sluice._ledger import Outcomes, blame_file, locate_table
+from sluice._options import Seconds, to_seconds
 
 if TYPE_CHECKING:
     import pandas as pd

@@ -11,8 +11,7 @@ from typing_extensions import override
 
 from sluice._base import PathLike, make_absolute
 from sluice._boundary import public
-from sluice._durations import Seconds, to_seconds
-from sluice._options import require_text
+from sluice._options import Seconds, require_text, to_seconds
 from sluice._rollout_results import (
     Attempt,
     Explanation,
@@ -318,7 +317,7 @@ def _explain(record: "ReplayedAttempt", at: int | str, html: PathLike | None) ->
 
     decisions = explain.select_decisions(record, str(at), "at")
     if html is not None:
-        from sluice.services.rollout_page.report import write_report
+        from sluice.services.rollout_page.page import write_report
 
         write_report(make_absolute(html), record, decisions)
     for number in islice(record.mismatched, 1):

@@ -13,7 +13,7 @@ from sluice_base.environment import set_variables
 from sluice._boundary import public
 from sluice._client import Client
 from sluice._deployments import build_deploy_request
-from sluice._durations import Seconds
+from sluice._options import Seconds
 from sluice._rollout import parse_timeout
 from sluice._training_request import require_mapping
 from sluice.errors import InvalidInputError, RolloutError, SluiceError

@@ -7,13 +7,13 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from prometheus_client import Gauge
+from prometheus_client import CONTENT_TYPE_PLAIN_0_0_4, Gauge, generate_latest
 from prometheus_client.core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
+from sluice_core.controller.health import Response, build_json_response
 from typing_extensions import override
 
-from sluice_streams.deployment import DeploymentWatch
-from sluice_streams.settings import Settings
+from sluice_streams.deployment import DeploymentWatch, Settings
 from sluice_streams.worker import (
     SCORER,
     Context,
@@ -139,3 +139,14 @@ class Host(Collector):
             )
             running[status].start()
         self._context, self._running = context, running
+
+
+def build_response(host: Host, path: str) -> Response:
+    """Return the response for a path. An outage elsewhere does not fail `/healthz`."""
+    if path == "/metrics":
+        return 200, CONTENT_TYPE_PLAIN_0_0_4, generate_latest(host)
+    if path == "/status":
+        return build_json_response(200, host.describe_status())
+    if path == "/healthz":
+        return build_json_response(200, {"ok": True})
+    return build_json_response(404, {"error": "not found; use /metrics, /status or /healthz"})

@@ -8,13 +8,17 @@ import time
 from collections.abc import Generator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from sluice_core.text import format_count
 from sluice_topics.address import Brokers
+from sluice_topics.changes import UNCHANGED, WRITES, detect_format, read_value
 from sluice_topics.cluster import Cluster, TopicState, explain_error
+from sluice_topics.connect import is_wrapped
 from sluice_topics.errors import TopicError
+from sluice_topics.formats import VALUE_SCHEMA, BadRecord, Decoded, Decoder
+from sluice_topics.metadata import read_header
 from sluice_topics.settings import build_consumer_settings, read_timeout
 
 from sluice_streams.worker import Context, WorkerStatus
@@ -28,6 +32,10 @@ _RESTART_CODES = frozenset(
 )
 _FENCED_CODES = frozenset({"FENCED_INSTANCE_ID", "PRODUCER_FENCED", "_FENCED"})
 _TOO_LARGE_CODES = frozenset({"MSG_SIZE_TOO_LARGE", "RECORD_LIST_TOO_LARGE"})
+
+_DELETED: Final = BadRecord(
+    code="RowDeleted", reason="The change event is a deletion without a row"
+)
 
 
 @dataclass(slots=True)
@@ -384,3 +392,27 @@ def explain_group_error(error: KafkaError, brokers: Brokers) -> TopicError:
             code="RecordRefused",
         )
     return explain_error(error, brokers)
+
+
+def read_fields(message: Any, decoder: Decoder, *, keep_envelope: bool = False) -> Decoded:
+    """Return the fields of a message's row. A value that Debezium has left out is absent.
+
+    With `keep_envelope`, a model that was trained without `changes` still finds its inputs.
+
+    Raises:
+        TopicError: The schema registry is unavailable.
+    """
+    fields = decoder.decode(message.value(), read_header(message, VALUE_SCHEMA))
+    if isinstance(fields, BadRecord) or (kind := detect_format(fields)) is None:
+        return fields
+    change = read_value(message, decoder, kind)
+    if isinstance(change, BadRecord):
+        return change
+    if change.operation not in WRITES:
+        return _DELETED
+    row = change.fields
+    if keep_envelope and is_wrapped(fields):
+        row = {"payload": fields["payload"]} | row
+    elif keep_envelope:
+        row = fields | row
+    return {name: cell for name, cell in row.items() if cell != UNCHANGED}

@@ -9,13 +9,12 @@ from enum import StrEnum
 from typing import NamedTuple, TypeAlias
 
 from prometheus_client import CollectorRegistry
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_core.text import format_message
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
 
-from sluice_streams.deployment import DeploymentWatch
-from sluice_streams.settings import Settings
+from sluice_streams.deployment import DeploymentWatch, Settings
 
 NOTICE_SECONDS = 3600.0
 """How long the status shows an event that did not stop the worker."""

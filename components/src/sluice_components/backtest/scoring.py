@@ -22,8 +22,7 @@ from sluice_components.backtest.job import BacktestJob
 from sluice_components.backtest.labels import Labels, list_label_columns, read_labels
 from sluice_components.backtest.recorded import RecordedTable
 from sluice_components.backtest.scored_rows import ScoredRows, Values
-from sluice_components.backtest.selection import RowSelection
-from sluice_components.backtest.suggestions import suggest_group, suggest_time
+from sluice_components.backtest.selection import RowSelection, suggest_group, suggest_time
 from sluice_components.cell_hashes import Mask, RowHasher
 from sluice_components.erasures import load_erasures
 from sluice_components.errors import DataError, SourceError, StoreUnavailableError, TargetError

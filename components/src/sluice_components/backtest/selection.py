@@ -2,26 +2,33 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 import numpy as np
 import pandas as pd
+import pyarrow as pa
+import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_core.text import format_count
-from sluice_judge.table_warnings import check_approved_only, check_memorized
+from sluice_judge.table_verdict import check_approved_only, check_memorized
 from sluice_judge.tables import PairTable
-from sluice_judge.validity.copies import FEW_REPEATS
 from sluice_judge.validity.flaws import list_flaws
-from sluice_package.number_sketch import NumberSketch
+from sluice_judge.validity.rows import FEW_REPEATS
 from sluice_package.objective import read_objective
+from sluice_package.schema import ColumnType
+from sluice_package.sketch import NumberSketch
 from sluice_package.variation import DAY, HOUR
 
 from sluice_components.backtest.job import BacktestJob
-from sluice_components.backtest.labels import Labels
+from sluice_components.backtest.labels import Labels, ReadColumn
 from sluice_components.backtest.scored_rows import ModelScores, ScoredRows, Values
 from sluice_components.cell_hashes import Hashes, Mask, find_repeated, mix_hashes
-from sluice_components.judged_objective import convert_objective
+from sluice_components.draft.names import is_fixed_name, is_group_name, is_time_name
+from sluice_components.draft.owner import looks_like_group
+from sluice_components.errors import DataError
+from sluice_components.objective import convert_objective
 from sluice_components.predict.model_rows import CANDIDATE, STABLE, ModelRows
 from sluice_components.training_rows import MAX_REPEATS, read_data_lineage
 
@@ -355,3 +362,30 @@ def _has_many_inputs(model: ModelRows) -> bool:
         elif sketch.count:
             combinations *= len({sketch.quantile(share / 100) for share in range(101)})
     return profile.rows <= MAX_REPEATS * combinations
+
+
+def suggest_time(schema: pa.Schema, read: ReadColumn) -> Iterator[str]:
+    """Yield a note on the first column that has a time in most rows."""
+    names = [one.name for one in schema if pa.types.is_temporal(one.type) or is_time_name(one.name)]
+    for name in (name for name in names if not is_fixed_name(name)):
+        with suppress(DataError):
+            cells = read(name, ColumnType.TIMESTAMP).values  # noqa: PD011 - not pandas
+            if 2 * cells.null_count < len(cells):
+                yield (
+                    f"Rows of the same day count as independent. If {name!r} has each row's time,"
+                    " name it with --time."
+                )
+                return
+
+
+def suggest_group(schema: pa.Schema, read: ReadColumn) -> Iterator[str]:
+    """Yield a note on the first column that has repeated identifiers."""
+    for name in filter(is_group_name, schema.names):
+        with suppress(DataError):
+            cells = read(name, ColumnType.STRING).values.drop_null()  # noqa: PD011 - not pandas
+            if looks_like_group(name, count := pc.count_distinct(cells).as_py(), len(cells)):
+                yield (
+                    f"Rows with the same {name!r} ({count:,} values) count as independent. If they"
+                    " are related, name the column with --group."
+                )
+                return

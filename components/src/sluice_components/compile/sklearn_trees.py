@@ -12,11 +12,11 @@ from sluice_components.compile.graph import Graph, NotCompiledError
 from sluice_components.compile.trees import (
     Tree,
     add_ensemble,
+    add_votes,
     build_baseline,
     check_size,
     select_columns,
 )
-from sluice_components.compile.votes import add_votes
 
 LINKS: Final[dict[str, Link]] = {
     "IdentityLink": "identity",

@@ -7,12 +7,13 @@ from datetime import datetime, timedelta
 from enum import StrEnum
 from typing import Final
 
+import pyarrow as pa
+import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.giveaways import find_giveaways
 from sluice_components.draft.known import BIRTH, VERSION_START, is_known_before, is_prose
 from sluice_components.draft.names import is_change_name
-from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
 from sluice_components.table.cells import EXACT_FLOAT
 from sluice_components.table.profile import ColumnProfile, TableProfile
@@ -34,6 +35,23 @@ _MOST_CATEGORIES: Final = 1000
 _LEAST_MOMENTS: Final = 20
 _AHEAD: Final = timedelta(days=1)
 """Maximum time by which a naive timestamp may be ahead of UTC."""
+
+_EMAIL: Final = r"^[^@\s]+@[^@\s]+\.[^@\s]+$"
+_PHONE: Final = r"^\+?[(0-9][-0-9 ()/.]{5,}[0-9]$"
+_FOREIGN_PHONE: Final = r"^(?:\+|00)[1-9][-0-9 ()/.]{6,}[0-9]$"
+"""Matches phone numbers with a country code, which distinguishes them from other numbers."""
+_PHONE_HEADER: Final = re.compile(
+    r".*(?:phone|mobile|cell|fax|telefon|handy|tel)(?:[ _-]?(?:number|num|no|nr))?", re.IGNORECASE
+)
+_NAME_HEADER: Final = re.compile(
+    r"(?:(?:first|last|middle|full|given|family|maiden|user|customer|client|patient|passenger"
+    r"|employee|contact|member|student|person)[ _-]?)?name|surname|forename|nachname|vorname",
+    re.IGNORECASE,
+)
+_MOSTLY: Final = 0.8
+_LOOKED_AT: Final = 1000
+_MANY: Final = 20
+"""Distinct values above which names are personal. Category names, such as species, are fewer."""
 
 
 class Use(StrEnum):
@@ -258,3 +276,22 @@ def _count_unborn(sample: Sample, column: ColumnProfile, now: datetime | None) -
     is_short = column.type is ColumnType.TIMESTAMP and not re.search("[0-9]{4}", column.example)
     is_birth = re.search(BIRTH, column.name, re.IGNORECASE) is not None
     return _count_late(sample, column, now) if is_birth and is_short else 0
+
+
+def looks_personal(profile: TableProfile, column: ColumnProfile) -> bool:
+    """Return whether a column has e-mail addresses, phone numbers or (by its header) names."""
+    if column.type not in {ColumnType.STRING, ColumnType.INTEGER}:
+        return False
+    cells = profile.sample[column.name].drop_null().slice(0, _LOOKED_AT).cast(pa.string())
+    if _match_mostly(cells, _EMAIL) or _match_mostly(cells, _FOREIGN_PHONE):
+        return True
+    if _PHONE_HEADER.fullmatch(column.name) and _match_mostly(cells, _PHONE):
+        return True
+    is_many = column.distinct > min(_MANY, column.rows / 2)
+    is_name = _NAME_HEADER.fullmatch(column.name) is not None
+    return is_name and is_many and column.type is ColumnType.STRING
+
+
+def _match_mostly(cells: pa.ChunkedArray, pattern: str) -> bool:
+    found = pc.sum(pc.match_substring_regex(cells, pattern)).as_py() or 0
+    return bool(len(cells) and found >= _MOSTLY * len(cells))

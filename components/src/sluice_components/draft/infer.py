@@ -12,7 +12,10 @@ from sluice_topics.metadata import ALL_METADATA, CHANGED_AT, KEY, TIMESTAMP
 from sluice_components.draft.availability import require_known_names
 from sluice_components.draft.changes import (
     check_decimals,
+    flag_changed,
     group_by_key,
+    read_versions,
+    require_same_clock,
     shorten_topic,
     state_changes,
 )
@@ -20,14 +23,12 @@ from sluice_components.draft.columns import find_time
 from sluice_components.draft.forecast import Forecast, draft_forecast
 from sluice_components.draft.links import Table, name_tables
 from sluice_components.draft.names import is_id_name
-from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.own_inputs import OwnInputs
 from sluice_components.draft.project import Draft, draft_project
 from sluice_components.draft.related import link_tables
-from sluice_components.draft.row_time import choose_row_time
+from sluice_components.draft.row_time import choose_row_time, recognize_times
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import choose_classes, find_target, list_boolean_words
-from sluice_components.draft.versions import flag_changed, read_versions, require_same_clock
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import state_kind

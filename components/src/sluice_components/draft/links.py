@@ -15,8 +15,8 @@ from sluice_components.credentials import strip_login
 from sluice_components.draft.names import is_id_name, split_words
 from sluice_components.draft.owner import is_name
 from sluice_components.project.source import Source
-from sluice_components.table.arrow_types import to_text
 from sluice_components.table.convert import convert_column
+from sluice_components.table.declared import to_text
 from sluice_components.table.file import TableFile
 from sluice_components.table.profile import ColumnProfile, TableProfile
 from sluice_components.table.read import iter_table

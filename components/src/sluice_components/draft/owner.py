@@ -16,8 +16,10 @@ from numpy.typing import NDArray
 from sluice_package.schema import ColumnType
 
 from sluice_components.draft.columns import Role, Use
+from sluice_components.draft.names import is_group_name
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import Goal
+from sluice_components.draft.yaml_text import quote
 from sluice_components.table.profile import ColumnProfile
 
 Key = tuple[ColumnProfile, ...]
@@ -41,6 +43,8 @@ _MUCH_BETTER: Final = 1.5
 _NEARLY_AS_GOOD: Final = 0.8
 """Keys that reach this fraction of the best score are tied, and the one with most groups wins."""
 _STANDARD_ERRORS: Final = 3
+
+_MIN_GROUPS: Final = 10
 
 
 def find_owner(sample: Sample, roles: Sequence[Role], goal: Goal) -> Key:
@@ -135,3 +139,21 @@ def _rank(
         ranks: Any = sample.read_numbers(column).iloc[rows].rank(pct=True).fillna(0.5)
         return np.asarray(ranks, np.float32)
     return pd.factorize(sample.read(column).iloc[rows])[0].astype(np.float32)
+
+
+def looks_like_group(name: str, distinct: int, cells: int) -> bool:
+    """Return whether a column has many identifiers, with at least two rows each on average."""
+    return is_group_name(name) and _MIN_GROUPS <= distinct <= cells / 2
+
+
+def suggest_group(roles: Sequence[Role]) -> Iterator[str]:
+    """Yield a finding if the split is not grouped, although a column seems to identify groups."""
+    if any(role.use is Use.OWNER for role in roles):
+        return
+    for one in (role.column for role in roles if role.use is not Use.TARGET and not role.is_added):
+        if looks_like_group(one.name, one.distinct, one.rows - one.missing):
+            yield (
+                f"{one.name}: rows with the same value may not be independent; if so, set"
+                f" `group: {quote(one.name)}` under `champion`"
+            )
+            return

@@ -6,25 +6,23 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, Final
 
+import numpy as np
 from sluice_base.text import Text, join_names
 from sluice_core.text import format_count
 from sluice_package.objective import find_rare_class
 from sluice_package.schema import ColumnType
 
+from sluice_components.draft.changes import find_entity, remove_overwritten, warn_of_updates
 from sluice_components.draft.columns import Role, Use, assign_roles
 from sluice_components.draft.estimator import prefers_trees, write_estimator
 from sluice_components.draft.giveaways import find_hints
-from sluice_components.draft.groups import suggest_group
 from sluice_components.draft.objective import DraftedObjective, draft_objective
 from sluice_components.draft.outcome_dates import warn_of_outcome_dates
 from sluice_components.draft.own_inputs import OwnInputs, warn_of_features
-from sluice_components.draft.owner import find_owner
-from sluice_components.draft.related import RelatedTables
-from sluice_components.draft.related_text import adjust_roles, tell_related, write_related
-from sluice_components.draft.rows import describe_rows
+from sluice_components.draft.owner import find_owner, suggest_group
+from sluice_components.draft.related import RelatedTables, adjust_roles, tell_related, write_related
 from sluice_components.draft.sample import Sample
 from sluice_components.draft.target import Goal, find_target, set_goal
-from sluice_components.draft.updates import find_entity, remove_overwritten, warn_of_updates
 from sluice_components.draft.yaml_text import list_source_keys, quote, write_comment, write_value
 from sluice_components.draft.years import find_year_hint, use_year_as_time
 from sluice_components.errors import TargetError
@@ -159,7 +157,7 @@ def draft_project(  # noqa: PLR0913 - the options of `sluice init`
         + _REFIT_WINDOW * (has_trees and _is_temporal(roles)),
         *_write_rules(goal, is_temporal=_is_temporal(roles)),
     ]
-    rows = describe_rows(sample, roles, goal)
+    rows = _describe_rows(sample, roles, goal)
     findings = (
         f"{profile.rows:,} rows, {len(profile.columns)} columns; {rows}",
         *tell_format(profile),
@@ -418,3 +416,35 @@ def _tell_use(role: Role) -> str:
         Use.OWNER: "identifies groups of similar rows; each group is held out as a whole",
         Use.PERSONAL: "looks like personal data, not a feature; `personal: true` hides it",
     }.get(role.use, "the target")
+
+
+def _describe_rows(sample: Sample, roles: Sequence[Role], goal: Goal) -> str:
+    """Describe the number of usable rows and the number excluded for each reason."""
+    rows, seen = sample.profile.rows, sample.profile.sample.num_rows
+    lost = dict(_find_losses(sample, roles, goal))
+    is_guess = seen < rows
+    if not lost:
+        return "all rows can be used" + (f", based on a sample of {seen:,}" if is_guess else "")
+    kept = f"{'about ' if is_guess else ''}{rows - sum(lost.values()):,} rows can be used"
+    return f"{kept}; excluded: {', '.join(f'{count:,} {why}' for why, count in lost.items())}"
+
+
+def _find_losses(sample: Sample, roles: Sequence[Role], goal: Goal) -> Iterator[tuple[str, int]]:
+    """Yield each reason for excluding rows with its row count. No row is counted twice."""
+    target = goal.column
+    if target.missing:
+        yield f"without {target.name}", target.missing
+    if goal.rare:
+        rare = sum(count for value, count in target.values if value in goal.rare)
+        yield f"of a class with too few rows ({', '.join(goal.rare)})", rare
+    is_left = ~sample.find_empty(target) & ~sample.read(target).isin(goal.rare).to_numpy()
+    unreadable = np.zeros(len(is_left), dtype=bool)
+    names = []
+    for role in roles:
+        if role.use not in {Use.NONE, Use.PERSONAL}:
+            found = sample.find_unreadable(role.column) & is_left
+            names += [role.column.name] if found.any() else []
+            unreadable |= found
+    if names:
+        count = round(unreadable.mean() * sample.profile.rows)
+        yield f"with a value of the wrong type ({', '.join(names)})", count

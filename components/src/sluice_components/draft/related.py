@@ -16,17 +16,18 @@ import pyarrow.parquet as pq
 from sluice_base.text import Text
 from sluice_core.text import format_count
 from sluice_package.schema import ColumnType
+from sluice_topics.metadata import TIMESTAMP
 
 from sluice_components.draft.availability import remove_unknown
 from sluice_components.draft.changes import follow_source_order
-from sluice_components.draft.columns import find_time
-from sluice_components.draft.delays import RowTimes
+from sluice_components.draft.columns import Role, Use, find_time
 from sluice_components.draft.links import Link, Table, find_link, iter_rows
 from sluice_components.draft.names import is_change_name, is_id_name
 from sluice_components.draft.sample import Sample
-from sluice_components.draft.time_warnings import allow_backfill, compare_times
-from sluice_components.draft.views import Feature, Proposal, propose_view
+from sluice_components.draft.views import Feature, Proposal, RowTimes, propose_view
+from sluice_components.draft.yaml_text import list_source_keys, write_comment, write_value
 from sluice_components.errors import ContractError, JoinError
+from sluice_components.project.field_types import parse_duration
 from sluice_components.project.views import View
 from sluice_components.table.convert import SettledFormat, convert_column
 from sluice_components.table.file import TableFile
@@ -37,6 +38,8 @@ _SAME_ROWS: Final = 1.2
 """A table with a unique key and at most this many rows per main row describes the same things."""
 _MOST_ODD: Final = 5
 """The number of distinct unreadable cells that are drafted as markers of missing values."""
+
+_KEPT_AS_KEY: Final = frozenset({Use.CATEGORY, Use.ID, Use.OWNER, Use.PERSONAL})
 
 
 @dataclass(slots=True, kw_only=True)
@@ -217,8 +220,8 @@ def _add_table(related: RelatedTables, other: Table, turn: _Round) -> None:
     proposal = propose_view(other, link, taken, turn.now, rows=rows)
 
     if turn.time is not None:
-        proposal = allow_backfill(main, turn.time, proposal)
-        warnings = (*proposal.warnings, *compare_times(main, turn.time, proposal))
+        proposal = _allow_backfill(main, turn.time, proposal)
+        warnings = (*proposal.warnings, *_compare_times(main, turn.time, proposal))
         proposal = replace(proposal, warnings=warnings)
     proposal = follow_source_order(proposal, has_time=rows is not None)
     proposal = remove_unknown(main, turn.time, proposal, turn.known, related.target)
@@ -308,3 +311,136 @@ def _restore_types(columns: Sequence[ColumnProfile], proposal: Proposal) -> Iter
     """A sample's types can be narrower than those of the whole table."""
     for column, feature in zip(columns, proposal.features, strict=True):
         yield replace(column, type=feature.type)
+
+
+def _allow_backfill(main: Table, time: ColumnProfile, proposal: Proposal) -> Proposal:
+    """Trust the events' own time if they reached their topic too late for most rows to see them."""
+    table, settings = proposal.table, proposal.settings
+    name, written = settings.get("time", TIMESTAMP), table.first_written
+    if written is None or name == TIMESTAMP or "known_at" in settings:
+        return proposal
+    column = next(one for one in table.profile.columns if one.name == name)
+    rows = _read_times(main, time)
+    blind = rows.between(_read_times(table, column).min(), written, inclusive="right").sum()
+    if 2 * blind <= len(rows):
+        return proposal
+    warning = (
+        f"{table.source.title}: its events were written from {written:%Y-%m-%d} on, after most "
+        f"rows, so `known_at` is {name} instead of the Kafka timestamp; if events arrive later "
+        f"than their {name}, training sees them too early"
+    )
+    return replace(
+        proposal, settings=settings | {"known_at": name}, warnings=(*proposal.warnings, warning)
+    )
+
+
+def _compare_times(main: Table, time: ColumnProfile, proposal: Proposal) -> Iterator[str]:
+    """Yield a warning if the events and the rows are from different periods."""
+    table, settings = proposal.table, proposal.settings
+    if "time" not in settings:
+        return
+    name = settings.get("known_at", settings["time"])
+    known = next(one for one in table.profile.columns if one.name == name)
+    rows, events = _read_times(main, time), _read_times(table, known)
+    here, there = f"{table.source.title}: {name}", f"{time.name} in {main.source.title}"
+    is_old = proposal.max_age and events.max() + parse_duration(proposal.max_age) < rows.min()
+    if is_old or events.min() >= rows.max():
+        yield (
+            f"{here} is from {_describe_range(events)}, but {there} is from "
+            f"{_describe_range(rows)}; use data of the same period"
+        )
+
+
+def _read_times(table: Table, column: ColumnProfile) -> Any:
+    return Sample(table.profile).read(column).dropna()
+
+
+def _describe_range(times: Any) -> str:
+    return f"{times.min():%Y-%m-%d} to {times.max():%Y-%m-%d}"
+
+
+def adjust_roles(roles: Sequence[Role], related: RelatedTables) -> list[Role]:
+    """Keep the keys in the schema, and leave out added columns that are not features."""
+    keys, added, adjusted = related.keys, related.added, []
+    for role in roles:
+        name, use, reason = role.column.name, role.use, role.reason
+        if name in keys:
+            use = use if use in _KEPT_AS_KEY else Use.KEY
+        elif name in added and use in {Use.ID, Use.PERSONAL}:
+            use, reason = Use.NONE, "an ID" if use is Use.ID else "looks like personal data"
+        column = replace(role.column, type=keys[name]) if name in keys else role.column
+        adjusted.append(Role(column=column, use=use, reason=reason, is_added=name in added))
+    return adjusted
+
+
+def write_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
+    """Yield the `joins` and `views` sections, if they have entries."""
+    joins, views, used = list[str](), list[str](), _list_used(roles)
+    notes = list[str]()
+    for proposal in related.proposals:
+        table = proposal.table
+        source = {"source": list_source_keys(table.source, table.profile.format)}
+        joined, viewed = related.divide(proposal, used)
+        if joined:
+            copied = build_view(proposal, joined)
+            keys = {"on": format_key(proposal.link), "columns": copied["latest"]}
+            joins += _write_entry(source | keys | {"rename": copied.get("rename")})
+        if not viewed:
+            notes += map(write_comment, proposal.warnings)
+        else:
+            views += map(write_comment, _list_doubts(proposal))
+            views += _write_entry({"name": table.name} | source | build_view(proposal, viewed))
+    if joins:
+        yield "\n".join(["# callers send these columns with each request", "joins:", *joins])
+    if views:
+        why = "# these features are looked up by key, as they were known at the time of each row"
+        yield "\n".join([why, "views:", *views])
+    if notes:
+        yield "\n".join(notes)
+    yield from map(write_comment, related.reasons)
+
+
+def tell_related(related: RelatedTables, roles: Sequence[Role]) -> Iterator[str]:
+    """Yield how each table is used, or why it is not."""
+    dates = [r for r in roles if r.column.type is ColumnType.TIMESTAMP and not r.is_added]
+    for role in (role for role in dates if role.use is Use.TIME and len(dates) > 1):
+        yield Text(
+            "other tables are read as of {}; if the prediction is made at another time, name its"
+            " column with {--time}",
+            role.column.name,
+        )
+    for proposal in related.proposals:
+        link, settings = proposal.link, proposal.settings
+        time = settings.get("known_at", settings.get("time"))
+        joined, viewed = related.divide(proposal, _list_used(roles))
+        uses = [
+            *([f"{format_count(len(joined), 'joined column')}"] if joined else []),
+            *([f"a view with {format_count(len(viewed), 'feature')}"] if viewed else []),
+        ]
+        yield (
+            f"{proposal.table.source.title}: {' and '.join(uses) or 'no usable column'}; its "
+            f"{link.other.name} matches {link.main.name} in {link.share:.0%} of the rows"
+            + (f"; a row sees only events whose {time} is earlier" if time and viewed else "")
+        )
+        yield from _list_doubts(proposal)
+    yield from related.reasons
+
+
+def _list_used(roles: Sequence[Role]) -> set[str]:
+    return {role.column.name for role in roles if role.use is not Use.NONE}
+
+
+def _list_doubts(proposal: Proposal) -> list[str]:
+    table = proposal.table
+    doubts = (f"{table.source.title}: {doubt}" for doubt in table.profile.doubts)
+    return [*proposal.warnings, *doubts]
+
+
+def _write_entry(keys: dict[str, Any]) -> list[str]:
+    lines = []
+    for key, value in keys.items():
+        if key == "aggregates":
+            lines += ["aggregates:", *(f"- {write_value(one)}" for one in value)]
+        elif value:
+            lines.append(f"{key}: {write_value(value)}")
+    return [f"- {lines[0]}", *(f"  {line}" for line in lines[1:])]

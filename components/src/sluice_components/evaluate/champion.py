@@ -42,8 +42,7 @@ from sluice_components.dataset import Dataset
 from sluice_components.errors import DataError, StoreUnavailableError
 from sluice_components.evaluate.champion_views import OwnViews, replace_features
 from sluice_components.evaluate.confidence_interval import Interval, paired_interval
-from sluice_components.evaluate.gross_faults import Pair, find_gross_faults
-from sluice_components.evaluate.judging import check_unlabelled, judge_pair
+from sluice_components.evaluate.judging import Pair, check_unlabelled, find_gross_faults, judge_pair
 from sluice_components.evaluate.metrics import measure
 from sluice_components.evaluation_report import ChampionResult, Comparison, Loss
 from sluice_components.holdout_predictions import (

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import pandas as pd
 import pyarrow as pa
-from sluice_features.packaged import identify_view
+from sluice_features.definition import identify_view
 from sluice_package.views import PackagedViews
 
 from sluice_components.ingest.views.packaged import parse_views

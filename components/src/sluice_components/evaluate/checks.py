@@ -7,8 +7,8 @@ from typing import Any, Final
 import pandas as pd
 
 from sluice_components.evaluate.baseline import ConstantAnswer, check_baseline
-from sluice_components.evaluate.fairness import Groups, check_fairness
 from sluice_components.evaluate.leakage_hints import check_leakage
+from sluice_components.evaluate.slices import Groups, check_fairness
 from sluice_components.evaluate.stability import check_constant, check_stability
 from sluice_components.evaluation_report import CheckResult, Importance
 from sluice_components.holdout_predictions import AnyPredictions

@@ -14,13 +14,14 @@ from scipy.stats import norm, t
 from sluice_components.evaluate.metrics import (
     CONFUSION_METRICS,
     RANKING_METRICS,
+    ROW_ERRORS,
     ROW_METRICS,
     find_custom_losses,
     measure,
+    measure_regression,
     positive_classes,
     rank_rows,
 )
-from sluice_components.evaluate.regression_metrics import ROW_ERRORS, measure_regression
 from sluice_components.holdout_predictions import (
     AnyPredictions,
     Predictions,

@@ -10,12 +10,14 @@ from sluice_package.holdout import (
     CAP_FACTOR,
     Calibration,
     HoldoutPerformance,
+    Kind,
+    LabelledRows,
+    Measure,
     Places,
     select_classes,
 )
-from sluice_package.holdout_measures import Kind, LabelledRows, Measure
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.shares import Floats
+from sluice_package.sketch import NumberSketch
 from sluice_package.summary import CONFIDENCE_BINS
 from sluice_package.variation import DAY
 

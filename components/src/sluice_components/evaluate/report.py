@@ -6,8 +6,13 @@ from collections.abc import Mapping, Sequence
 from sluice_ui.environment import load_environment
 from sluice_ui.formats import capitalize
 
-from sluice_components.evaluate.charts import chart_history, list_charts
-from sluice_components.evaluate.plots import Picture, draw_pictures, slice_plot
+from sluice_components.evaluate.plots import (
+    Picture,
+    chart_history,
+    draw_pictures,
+    list_charts,
+    slice_plot,
+)
 from sluice_components.evaluate.slices import LEAST_ROWS
 from sluice_components.evaluation_report import (
     ChampionResult,

@@ -34,8 +34,12 @@ from sluice_components.evaluate.curves import (
     roc_curves,
     threshold_curve,
 )
-from sluice_components.evaluate.holdout_check import require_unseen_rows
-from sluice_components.evaluate.holdout_rows import read_holdout, select_examples
+from sluice_components.evaluate.holdout_rows import (
+    read_holdout,
+    read_unlabelled_days,
+    require_unseen_rows,
+    select_examples,
+)
 from sluice_components.evaluate.importance import importance_metric, importances
 from sluice_components.evaluate.metrics import confusion_table, measure_all
 from sluice_components.evaluate.objective_checks import (
@@ -54,7 +58,6 @@ from sluice_components.evaluate.report import html_report, markdown_verdict
 from sluice_components.evaluate.segments import assign_segments, define_segments, measure_segments
 from sluice_components.evaluate.slices import slice_by
 from sluice_components.evaluate.text_memory import remember_texts
-from sluice_components.evaluate.unlabelled_days import read_unlabelled_days
 from sluice_components.evaluation_report import (
     CheckResult,
     CheckState,

@@ -5,7 +5,6 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from sluice_base.text import Text
-from sluice_package.answer_profile import AnswerProfile
 from sluice_package.contract import Contract
 from sluice_package.imported.model import ImportedModel
 from sluice_package.objective import (
@@ -13,7 +12,7 @@ from sluice_package.objective import (
     infer_objective,
 )
 from sluice_package.predictor import Predictions
-from sluice_package.profile import Profile, profile_frame
+from sluice_package.profile import AnswerProfile, Profile, profile_frame
 
 from sluice_components.evaluate.baseline import build_constant, check_baseline
 from sluice_components.evaluate.metrics import measure_all

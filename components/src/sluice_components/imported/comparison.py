@@ -1,12 +1,14 @@
 """Comparison of a sealed package's predictions with those of its source model."""
 
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Any, Final
 
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sluice_base.labels import are_codes
 from sluice_base.text import Text
+from sluice_ledger.label_parser import LabelParser
 from sluice_package.imported.flavours import PREDICT
 from sluice_package.imported.model import ImportedModel, to_matrix
 from sluice_package.package import ModelPackage
@@ -16,6 +18,7 @@ from sluice_package.predictor import BasePredictor, NoAnswerError, Predictions, 
 
 from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.sample import format_names
+from sluice_components.model_inputs import class_text
 
 PROBE_ROWS: Final = 2000
 SINGLE_ROWS: Final = 10
@@ -171,3 +174,20 @@ def _describe_row(place: int) -> tuple[NDArray[np.intp], str]:
         f"the prediction for row {place + 1} changes or fails when the row is sent alone; make "
         "sure that a prediction does not depend on other rows"
     )
+
+
+def find_places(values: Iterable[Any], classes: Sequence[Any]) -> NDArray[np.intp]:
+    """Return the index of each value's class, or -1. An exact spelling takes precedence."""
+    names = tuple(map(class_text, classes))
+    parser = LabelParser(names, are_texts=are_codes(names))
+    places: dict[str | None, int] = {name: place for place, name in enumerate(names)}
+    found = (parser.find_class(class_text(one)) for one in values)
+    return np.array([places.get(one, -1) for one in found], dtype=np.intp)
+
+
+def respell_classes(own: Sequence[Any], previous: Sequence[str]) -> tuple[str, ...]:
+    """Return the previous name of each class if only the spelling differs, and else nothing."""
+    places = find_places(own, previous).tolist()
+    if sorted(places) != list(range(len(previous))) or {*map(class_text, own)} == {*previous}:
+        return ()
+    return tuple(previous[place] for place in places)

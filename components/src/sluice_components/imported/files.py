@@ -1,4 +1,4 @@
-"""Copies a model's files and detects its storage format.
+"""Fetches a model's files and detects its storage format.
 
 Source: MLflow 3.17, `save_model` and `_load_pyfunc` of each flavour
 """
@@ -11,14 +11,20 @@ from typing import Any, Final
 
 import onnx
 import yaml
+from sluice_base.masking import hide_passwords
+from sluice_base.text import Text
 from sluice_core.yaml_loader import load_yaml
 from sluice_package.imported.description import Format, Storage
 from sluice_package.layout import CONTRACT, MODEL, SERVER_SETTINGS
 from sluice_package.model_loader import format_exception
 
+from sluice_components import registry
+from sluice_components.credentials import strip_login
 from sluice_components.imported.lightgbm_file import check_lightgbm_file
 from sluice_components.imported.request import ModelImportError
 from sluice_components.imported.xgboost_file import check_xgboost_file
+from sluice_components.model_source import REFERENCES, download
+from sluice_components.registry_address import TRACKING_URI, find_local_path, sqlite_file
 
 _FORMATS: Final = {
     **dict.fromkeys((".pkl", ".pickle", ".joblib"), Format.PICKLE),
@@ -159,3 +165,44 @@ def _choose_flavour(flavours: dict[str, Any]) -> Storage:
         code=code,
         trusted_types=flavour.get("skops_trusted_types") or (),
     )
+
+
+def download_model(uri: str, tracking_uri: str, downloads: Path) -> tuple[Path, str]:
+    """Return the model's local path and its lineage name, without alias, login or directory."""
+    if (path := find_local_path(uri)) is not None:
+        if not path.exists():
+            raise ModelImportError(
+                "no such file or folder", hint=Text("check {--from}"), code="FileNotFound"
+            )
+        return path, path.resolve().name
+    client = _connect(tracking_uri) if uri.startswith(REFERENCES) else None
+    try:
+        if uri.startswith("models:"):
+            uri = _pin_version(client, uri)
+        return download(uri, tracking_uri, downloads), strip_login(uri)
+    except Exception as error:  # each store's client has its own exception types
+        where = f" from {tracking_uri}" if client else ""
+        raise ModelImportError(
+            hide_passwords(f"cannot be downloaded{where}: {error}"),
+            hint=Text("check {--from} and {--registry}"),
+            code="DownloadFailed",
+        ) from error
+
+
+def _pin_version(client: object, uri: str) -> str:
+    """Replace an alias or a stage with the number of its version."""
+    from mlflow.store.artifact.utils.models import get_model_name_and_version  # noqa: PLC0415
+
+    with registry.require_aliases(uri):
+        return "models:/" + "/".join(map(str, get_model_name_and_version(client, uri)))
+
+
+def _connect(tracking_uri: str) -> object:
+    store = sqlite_file(tracking_uri)
+    if store is not None and not store.exists():
+        raise ModelImportError(
+            f"no model registry found at {store}",
+            hint=Text("specify one with {--registry} or {}", TRACKING_URI),
+            code="RegistryNotFound",
+        )
+    return registry.connect(tracking_uri)

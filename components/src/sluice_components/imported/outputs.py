@@ -8,6 +8,7 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 from numpy.typing import NDArray
+from sklearn.metrics import roc_auc_score
 from sluice_base.text import Text
 from sluice_core.text import format_count
 from sluice_package.imported.description import Format, Outputs
@@ -15,17 +16,11 @@ from sluice_package.imported.flavours import PREDICT, SourceModel, is_from
 from sluice_package.imported.model import to_matrix
 from sluice_package.predictor import predict_is_argmax
 
-from sluice_components.imported.classes import respell_classes
+from sluice_components.imported.comparison import respell_classes
 from sluice_components.imported.features import list_steps, read_formula
 from sluice_components.imported.onnx_graph import list_class_lists
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import format_names
-from sluice_components.imported.scores import (
-    add_scores,
-    are_probabilities,
-    find_label,
-    match_columns,
-)
 from sluice_components.model_inputs import class_text
 
 _BINARY: Final = (0, 1)
@@ -40,6 +35,11 @@ _DECIDING: Final = {
 }
 """The attribute with the estimator whose `predict` each of scikit-learn's wrappers calls."""
 _LABEL_OBJECTIVES: Final = frozenset({"binary:hinge", "multi:softmax"})
+
+_SUM_TOLERANCE: Final = 1e-3
+_LEAST_AUC: Final = 0.8
+"""How well a score must rank the labels if no threshold explains them, as with business rules."""
+_TWO: Final = 2
 
 
 def find_outputs(
@@ -69,9 +69,9 @@ def find_outputs(
     classes = _name_classes(found.labels, request.classes)
     found = found.model_copy(update={"classes": classes})
     if is_pyfunc and classes and found.prediction not in {None, PREDICT}:
-        found = add_scores(found, result, warnings)
+        found = _add_scores(found, result, warnings)
     elif found.probability == PREDICT and len(classes) == len(result.columns):
-        columns = match_columns(classes, [one for one in result if isinstance(one, str)])
+        columns = _match_columns(classes, [one for one in result if isinstance(one, str)])
         if columns != tuple(result.columns):
             found = found.model_copy(update={"probability_columns": columns})
     if not request.classes and (kept := respell_classes(classes, request.previous_classes)):
@@ -95,7 +95,7 @@ def _choose_output(source: SourceModel, result: pd.DataFrame, wanted: str) -> st
     elif source.storage.format is Format.PYFUNC:
         names = [name for name in result if isinstance(name, str)]
         wanted = wanted or find_label(result)
-        if names[1:] and not wanted and not are_probabilities(result.to_numpy()):
+        if names[1:] and not wanted and not _are_probabilities(result.to_numpy()):
             raise ModelImportError(
                 f"the model has several outputs ({format_names(names)})",
                 hint=Text("choose one with {--answer}"),
@@ -192,7 +192,7 @@ def _read_graph(source: SourceModel, name: str, rows: Any, values: NDArray[Any])
         scores = to_matrix(source.call(output, rows))
         counted = _number_classes(scores.shape[1])
         fitting = [one for one in (*lists, counted) if len(one) == scores.shape[1]]
-        if are_probabilities(scores) and set(seen) <= set(fitting[0]):
+        if _are_probabilities(scores) and set(seen) <= set(fitting[0]):
             return Outputs(prediction=name, probability=output, labels=fitting[0])
     return Outputs(prediction=name, labels=lists[0]) if lists else None
 
@@ -200,7 +200,7 @@ def _read_graph(source: SourceModel, name: str, rows: Any, values: NDArray[Any])
 def _guess_outputs(
     name: str, values: NDArray[Any], request: ImportRequest, warnings: list[str]
 ) -> Outputs:
-    if are_probabilities(values) and not request.is_regression:
+    if _are_probabilities(values) and not request.is_regression:
         return _from_probabilities(name, values.shape[1])
     are_floats = values.dtype.kind == "f"
     if request.is_regression or values.shape[1] > 1 or (are_floats and not request.classes):
@@ -282,3 +282,119 @@ def _from_probabilities(name: str, count: int) -> Outputs:
 
 def _number_classes(count: int) -> tuple[int, ...]:
     return tuple(range(count)) if count > 1 else _BINARY
+
+
+def _are_probabilities(values: NDArray[Any]) -> bool:
+    """Return whether each row has several numbers that are not negative and sum to 1."""
+    if values.dtype.kind != "f" or values.shape[1] == 1 or values.min() < -_SUM_TOLERANCE:
+        return False
+    return np.allclose(values.sum(axis=1), 1, atol=_SUM_TOLERANCE)
+
+
+def find_label(result: pd.DataFrame) -> str:
+    """Return the only column that can be a label beside scores, or an empty string."""
+    scores = _list_scores(result)
+    others = [name for name in result.columns if name not in scores]
+    if others[1:]:  # such as the model's version
+        others = [name for name in others if len({*map(str, result[name])}) > 1]
+    is_clear = scores and len(others) == 1 and not _has_fractions(result[others[0]])
+    return others[0] if is_clear else ""
+
+
+def _match_columns(classes: Sequence[Any], names: Sequence[str]) -> tuple[str, ...]:
+    """Return the column that is named after each class, such as `proba_yes`, or nothing."""
+    texts = [class_text(one).casefold() for one in classes]
+    owners = {}
+    for name in names:
+        named = (
+            text
+            for text in texts
+            if re.search(rf"(?<![^\W_]){re.escape(text)}(?![^\W_])", _split_digits(name, text))
+        )
+        owners[name] = max(named, key=len, default=None)  # `p_not_spam` also contains `spam`
+    found = [[name for name in names if owners[name] == text] for text in texts]
+    return tuple(one[0] for one in found) if all(len(one) == 1 for one in found) else ()
+
+
+def _add_scores(outputs: Outputs, result: pd.DataFrame, warnings: list[str]) -> Outputs:
+    """Return the outputs with the probabilities among the other columns of the result."""
+    assert outputs.prediction is not None
+    scores = _list_scores(result)
+    places = pd.Index(outputs.labels).get_indexer(pd.Index(result[outputs.prediction]))
+    columns = (
+        _match_columns(outputs.labels, scores)
+        or _match_columns(outputs.classes, scores)
+        or _match_largest(result[scores], places, len(outputs.labels))
+    )
+    if columns and _are_probabilities(result[list(columns)].to_numpy()):
+        return outputs.model_copy(update={"probability": PREDICT, "probability_columns": columns})
+    is_single = (
+        len(scores) == 1 or _are_probabilities(result[scores].to_numpy()) if scores else False
+    )
+    if is_single and len(scores) <= len(outputs.labels) == len(set(places)) == _TWO:
+        name = scores[-1]
+        if owner := _find_owner(result[name], places == 1, outputs.classes, warnings):
+            stored = None if owner == "second" else owner
+            return outputs.model_copy(update={"probability": name, "probability_of": stored})
+    if scores:
+        warnings.append(
+            f"the package returns no probabilities, because {format_names(scores)} cannot be"
+            " matched to the classes; return one column for each class, such as"
+            f" `probability_{class_text(outputs.labels[0])}`"
+        )
+    return outputs
+
+
+def _split_digits(name: str, text: str) -> str:
+    """Separate a numeric class from a prefix, as in `p1`."""
+    return re.sub(r"\d+", r" \g<0> ", name) if text.isdigit() else name.casefold()
+
+
+def _match_largest(scores: pd.DataFrame, places: NDArray[np.intp], count: int) -> tuple[str, ...]:
+    """Return the column that is the largest whenever each label is predicted, or nothing."""
+    if len(scores.columns) != count:
+        return ()
+    pairs = sorted(set(zip(places.tolist(), map(str, scores.idxmax(axis=1)), strict=True)))
+    is_unique = len(pairs) == len(dict(pairs)) == len({name for _, name in pairs}) == count
+    return tuple(name for _, name in pairs) if is_unique else ()
+
+
+def _find_owner(
+    score: "pd.Series[float]",
+    is_second: NDArray[np.bool_],
+    classes: Sequence[Any],
+    warnings: list[str],
+) -> str:
+    """Return the class whose probability the score is, if a threshold on it gives the labels."""
+    readings = {"second": score, "first": 1 - score, "predicted": score.where(is_second, 1 - score)}
+    fitting = [
+        key for key, one in readings.items() if one[is_second].min() >= one[~is_second].max()
+    ]
+    if len(fitting) == 1:
+        return fitting[0]
+    area = roc_auc_score(is_second, score)
+    if "predicted" in fitting and "confidence" in str(score.name).lower():
+        return "predicted"
+    if max(area, 1 - area) < _LEAST_AUC:
+        return ""
+    place = int(area >= _LEAST_AUC)
+    warnings.append(
+        f"{score.name} is served as the probability of the class {class_text(classes[place])!r},"
+        " because it is higher for that label; if this is wrong, return one column for each class"
+    )
+    return ("first", "second")[place]
+
+
+def _list_scores(result: pd.DataFrame) -> list[str]:
+    return [
+        name
+        for name, values in result.items()
+        if isinstance(name, str)
+        and _has_fractions(values)
+        and values.between(0, 1).all()
+        and values.min() < values.max()
+    ]
+
+
+def _has_fractions(values: "pd.Series[Any]") -> bool:
+    return values.dtype.kind == "f" and bool((values % 1).any())

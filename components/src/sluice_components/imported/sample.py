@@ -17,14 +17,19 @@ from sluice_package.imported.model import convert_column
 from sluice_package.schema import Column, ColumnType
 
 from sluice_components.dataset import content_digest
+from sluice_components.draft.columns import looks_personal
 from sluice_components.draft.known import is_prose
-from sluice_components.draft.personal import looks_personal
 from sluice_components.draft.sample import Sample
 from sluice_components.errors import DataError, SourceError
-from sluice_components.imported.categories import Categories, read_categoricals, read_encoded
 from sluice_components.imported.features import Features, restore_names
 from sluice_components.imported.fills import add_fill
-from sluice_components.imported.learned import Learned, read_learned
+from sluice_components.imported.learned import (
+    Categories,
+    Learned,
+    read_categoricals,
+    read_encoded,
+    read_learned,
+)
 from sluice_components.imported.pandas_reader import (
     PANDAS_MISSING,
     Loaded,

@@ -56,15 +56,18 @@ from sluice_components.credentials import strip_login
 from sluice_components.errors import ComponentError
 from sluice_components.imported.baseline import build_objective, build_profile, measure_quality
 from sluice_components.imported.card import build_card
-from sluice_components.imported.classes import find_places
-from sluice_components.imported.comparison import ask_model, predicts_alike, require_same_answers
-from sluice_components.imported.download import download_model
+from sluice_components.imported.comparison import (
+    ask_model,
+    find_places,
+    predicts_alike,
+    require_same_answers,
+)
 from sluice_components.imported.examples import add_example
 from sluice_components.imported.features import Features, list_dropped, read_features
-from sluice_components.imported.files import StoredModel, copy_model
+from sluice_components.imported.files import StoredModel, copy_model, download_model
 from sluice_components.imported.fillers import check_fillers, list_unlearned_gaps
 from sluice_components.imported.inputs import read_sample
-from sluice_components.imported.lineage import build_lineage
+from sluice_components.imported.lineage import build_lineage, dump_training_data, read_sample_units
 from sluice_components.imported.local_times import check_local_times
 from sluice_components.imported.onnx_graph import wrap_graph
 from sluice_components.imported.original import OriginalModel, load_original_rows, match_features
@@ -72,13 +75,14 @@ from sluice_components.imported.outputs import find_outputs
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import SampleTable, format_names
 from sluice_components.imported.schema import iter_unusual_rows, widen_features, with_inputs
-from sluice_components.imported.training_data import dump_training_data, read_sample_units
-from sluice_components.imported.verification import Verification, advise_on_origin, verify_origin
-from sluice_components.imported.versions import (
+from sluice_components.imported.verification import (
     REQUIREMENTS,
+    Verification,
+    advise_on_origin,
     find_version,
     list_changes,
     read_saved_versions,
+    verify_origin,
 )
 from sluice_components.model_inputs import class_text
 from sluice_components.own_code.bundle import Bundle, bundle_code

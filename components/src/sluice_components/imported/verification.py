@@ -1,25 +1,38 @@
 """Whether an import is known to predict as the model did in its original environment."""
 
+import bz2
+import gzip
+import importlib
+import lzma
+import os
 import re
+import zlib
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from importlib.metadata import distributions
 from pathlib import Path
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
+import numpy as np
 import pandas as pd
+import yaml
+from joblib.compressor import BinaryZlibFile
+from numpy.typing import NDArray
 from sluice_base.text import Text
 from sluice_core.text import format_count
 from sluice_package.bytecode import find_bytecode
-from sluice_package.imported.description import Format
+from sluice_package.imported.description import Format, Storage
 from sluice_package.imported.flavours import is_from
 from sluice_package.imported.model import ImportedModel
+from sluice_package.layout import MODEL
+from sluice_package.portable.session import TOLERANCE
+from sluice_package.schema import Column, ColumnType
 
-from sluice_components.imported.comparison import PROBE_ROWS, predicts_alike
-from sluice_components.imported.expected import match_expected
+from sluice_components.imported.comparison import PROBE_ROWS, find_places, predicts_alike
 from sluice_components.imported.features import list_steps
 from sluice_components.imported.request import ImportRequest, ModelImportError
 from sluice_components.imported.sample import SampleTable, format_names
-from sluice_components.imported.versions import SKLEARN, list_changes, list_ignored
 
 USE_ORIGIN: Final = Text("pass {--python PATH} with the interpreter that saved the model")
 _USE_COLUMN: Final = Text("pass {--expected COLUMN} with its original predictions")
@@ -38,6 +51,35 @@ _OTHER_LIBRARIES: Final = frozenset(
     {"catboost", "statsmodels", "patsy", "formulaic", "imblearn", "category_encoders", "torch"}
 )
 """Common libraries that Sluice does not install, and that are never the user's own code."""
+
+_MOST_DECIMALS: Final = 12
+
+REQUIREMENTS: Final = "requirements.txt"
+SKLEARN: Final = "scikit-learn"
+_REQUIREMENT: Final = re.compile(r"^(\w[\w.-]*)(?:\[.*])?(?:==([\w.+!]+)|$|[ <>~])", re.MULTILINE)
+_CONSTRAINTS: Final = re.compile(r"^(?:-c|--constraint)[ =]*([\w.-]+)", re.MULTILINE)
+_PICKLED_VERSION: Final = re.compile(
+    rb"_sklearn_version.{0,14}?(?:\x8c(.)|X(.)\0\0\0)(\d+\.\d[\w.+]*)[^\w.+]", re.DOTALL
+)
+"""The string after this key of an estimator's state, and its length in either pickle opcode."""
+_OPENERS: Final[dict[bytes, Any]] = {
+    b"\x1f": gzip.open,
+    b"B": bz2.open,
+    b"\xfd": lzma.open,
+    b"]": lzma.open,
+    b"x": BinaryZlibFile,
+}
+"""joblib's compressions, by the first byte of the file."""
+_FLAVOURS: Final = {
+    "sklearn_version": SKLEARN,
+    "xgb_version": "xgboost",
+    "lgb_version": "lightgbm",
+    "catboost_version": "catboost",
+}
+_WITHOUT_EFFECT: Final = frozenset({"cloudpickle", "packaging", "psutil", "setuptools"})
+"""Libraries that MLflow records for most models, and that compute no part of a prediction."""
+_CHUNK: Final = 2**20
+_OVERLAP: Final = 100
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +124,7 @@ def verify_origin(
         ModelImportError: The model does not reproduce an expected column.
     """
     found = _check_environment(request, model, rows, files, saved)
-    matches = [match_expected(model, rows, sample, name) for name in request.expected]
+    matches = [_match_expected(model, rows, sample, name) for name in request.expected]
     if not matches:
         return found
     columns = ", ".join(f"{one.name!r} on {format_count(one.rows, 'row')}" for one in matches)
@@ -182,7 +224,7 @@ def _check_environment(
 
 
 def _check_python_path(model: ImportedModel) -> Verification | None:
-    if not (ignored := list_ignored(model.source.worker)):
+    if not (ignored := _list_ignored(model.source.worker)):
         return None
     reason = Text(
         "{--python} ignores PYTHONPATH, which has {}; if the model was saved with those versions,"
@@ -211,3 +253,136 @@ def _check_time_units(model: ImportedModel, rows: pd.DataFrame) -> Verification 
         _USE_COLUMN,
     )
     return Verification(status="unverified", reason=reason, is_suspect=True)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Match:
+    """A column that the model reproduces."""
+
+    name: str
+    rows: int
+    has_classes: bool
+    """Whether the column has classes, which do not verify probabilities."""
+
+
+def _match_expected(
+    model: ImportedModel, rows: pd.DataFrame, sample: SampleTable, name: str
+) -> Match:
+    """Require that the model reproduces a column of classes, probabilities or numbers.
+
+    Raises:
+        DataError: The column is missing or unreadable.
+        ModelImportError: The column is empty, or a prediction differs.
+    """
+    predicted, outputs = model.predict(rows), model.description.outputs
+    if outputs.classes:
+        wanted = sample.read_as_written(name)
+    else:
+        wanted = sample.read_other_inputs([Column(name=name, type=ColumnType.FLOAT)])[name]
+    is_known = wanted.notna().to_numpy()
+    if not is_known.any():
+        raise ModelImportError(
+            f"the column {name!r} has no values in the sample",
+            hint=Text("fill it with the original predictions, or omit {--expected}"),
+            code="EmptyTarget",
+        )
+    wanted, has_classes = wanted[is_known], False
+    if not outputs.classes:
+        candidates = [_are_close(wanted, predicted[is_known].astype(np.float64))]
+    else:
+        places = pd.Index(model.classes_).get_indexer(pd.Index(predicted))[is_known]
+        candidates = [
+            find_places(wanted, one) == places for one in (outputs.classes, outputs.labels)
+        ]
+        has_classes = wanted.dtype.kind != "f" or not (wanted % 1).any()
+        if not has_classes and hasattr(model, "predict_proba"):
+            scores = model.predict_proba(rows)[is_known]
+            confidences = scores[np.arange(len(places)), places]
+            candidates += [_are_close(wanted, one) for one in (*scores.T, confidences)]
+    differing = np.flatnonzero(is_known)[~max(candidates, key=np.count_nonzero)]
+    if len(differing):
+        raise ModelImportError(
+            f"not imported: the model's predictions differ from the column {name!r} on"
+            f" {len(differing):,} of {len(wanted):,} rows, first in row {differing[0] + 1}",
+            hint="check that the column has this model's predictions for exactly these inputs",
+            code="OriginMismatch",
+        )
+    return Match(name=name, rows=len(wanted), has_classes=has_classes)
+
+
+def _are_close(column: "pd.Series[Any]", found: NDArray[np.float64]) -> NDArray[np.bool_]:
+    """Compare numbers, and allow for the rounding of an exported column."""
+    wanted = column.to_numpy(np.float64)
+    exact = (n for n in range(_MOST_DECIMALS) if np.allclose(wanted.round(n), wanted, 1e-7, 0))
+    rounding = 0.5 * 10.0 ** -next(exact, _MOST_DECIMALS)
+    # Rounding that removes most of the variation would let a different model pass.
+    rounding = min(rounding, float(wanted.std()) / 4)
+    least = rounding + TOLERANCE * np.abs(wanted).mean()
+    return np.asarray(np.isclose(found, wanted, rtol=TOLERANCE, atol=least))
+
+
+def read_requirements(files: Path, file: str = REQUIREMENTS) -> dict[str, str]:
+    """Return the libraries that MLflow recorded, each with its version or an empty string."""
+    found = _REQUIREMENT.findall(_read_text(files / file))
+    return {name: saved for name, saved in found if name != "mlflow"}
+
+
+def _read_text(file: Path) -> str:
+    return file.read_text(encoding="utf-8", errors="replace") if file.is_file() else ""
+
+
+def read_saved_versions(files: Path, storage: Storage) -> dict[str, str]:
+    """Return the recorded versions without loading the model, which may be impossible."""
+    saved = dict[str, str]()
+    if (files / MODEL).is_file():
+        flavours = yaml.safe_load((files / MODEL).read_bytes())["flavors"].values()
+        for one in (one for one in flavours if isinstance(one, dict)):
+            saved |= {name: str(one[key]) for key, name in _FLAVOURS.items() if key in one}
+    pickles = [files / storage.path] if storage.format is Format.PICKLE else []
+    if storage.format is Format.PYFUNC:
+        pickles = sorted(one for end in ("*.pkl", "*.joblib") for one in files.rglob(end))
+    if version := next(filter(None, map(_find_pickled_version, pickles)), ""):
+        saved[SKLEARN] = version
+    # Requirements can be written by hand, so the versions that the libraries recorded come first.
+    for file in (REQUIREMENTS, *_CONSTRAINTS.findall(_read_text(files / REQUIREMENTS))):
+        listed = read_requirements(files, file).items()
+        saved |= {name: one for name, one in listed if one and name not in saved}
+    return {name: one for name, one in saved.items() if name not in _WITHOUT_EFFECT}
+
+
+def _list_ignored(worker: Any) -> list[str]:
+    """Describe the libraries that a worker uses in another version than `PYTHONPATH` has."""
+    folders = list(filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep)))
+    found = {one.name: one.version for one in distributions(path=folders[::-1])}
+    used = worker.describe()["requirements"] if found else ()
+    names = {pin.partition("==")[0].lower() for pin in used}
+    return list_changes({name: found[name] for name in found if str(name).lower() in names}, worker)
+
+
+def find_version(name: str, worker: Any = None) -> str:
+    """Return a library's version here or in a worker, or an empty string if it is not installed."""
+    metadata = (worker or importlib).import_module("importlib.metadata")
+    for one in (name, f"{name}-cpu"):  # XGBoost has two distributions
+        with suppress(ImportError):
+            return str(metadata.version(one))
+    return ""
+
+
+def list_changes(saved: Mapping[str, str], worker: Any = None) -> list[str]:
+    """Describe each saved version that differs. A model runs without an uninstalled library."""
+    return [
+        f"{name} {version} (installed: {here})"
+        for name, version in saved.items()
+        if (here := find_version(name, worker)) not in {"", version}
+    ]
+
+
+def _find_pickled_version(path: Path) -> str:
+    with suppress(OSError, EOFError, zlib.error, lzma.LZMAError), path.open("rb") as file:
+        opener = _OPENERS.get(file.peek(1)[:1])
+        stream, content = opener(file) if opener else file, b""
+        while chunk := stream.read(_CHUNK):
+            content = content[-_OVERLAP:] + chunk
+            if found := _PICKLED_VERSION.search(content):
+                return found[3][: ord(found[1] or found[2])].decode()
+    return ""  # loading reports a damaged file

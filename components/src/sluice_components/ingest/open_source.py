@@ -7,13 +7,13 @@ from pathlib import Path
 
 from sluice_components.environment import digest_json
 from sluice_components.errors import SourceError, StoreUnavailableError
-from sluice_components.ingest.snapshot import SnapshotFolder
+from sluice_components.ingest.snapshot import SnapshotFolder, keep_snapshots
 from sluice_components.ingest.source_kind import list_source
 from sluice_components.project.source import Source
 from sluice_components.table.batches import iter_batches
 from sluice_components.table.file import TableFile
 from sluice_components.table.partition import FolderFile
-from sluice_components.table.read import LoadedTable, find_columns
+from sluice_components.table.read import LoadedTable, find_columns, read_table
 
 
 class OpenSource:
@@ -124,3 +124,25 @@ def _require_same_files(*listings: list[TableFile]) -> None:
             hint="wait until it is completely written",
             code="SourceChanged",
         )
+
+
+@keep_snapshots()
+def column_names(base: Path | str, source: Source) -> tuple[str, ...]:
+    """Return the column names in a source's header.
+
+    Raises:
+        SourceError: The file is missing, empty or not in the expected format.
+    """
+    return find_columns(open_files(base, source)[0], source)
+
+
+@keep_snapshots()
+def read_source(base: Path | str, source: Source, columns: Sequence[str]) -> LoadedTable:
+    """Read the given columns of a source in order. The columns of a text file are strings.
+
+    Raises:
+        SourceError: A file is missing, empty, corrupt or still being written, or it has no rows or
+            lacks a column.
+    """
+    with watch_files(base, source) as files:
+        return read_table(files, source, columns)

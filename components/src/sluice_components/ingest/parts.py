@@ -32,10 +32,9 @@ from sluice_components.ingest.columns import Contract, find_column, name_source,
 from sluice_components.ingest.join import refuse_repeated_key
 from sluice_components.ingest.load_parts import Parts, load_parts
 from sluice_components.ingest.memory import require_size_limit
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import column_names
-from sluice_components.ingest.views.coverage import require_matches
+from sluice_components.ingest.open_source import column_names, open_source
 from sluice_components.ingest.views.events import ARROW_TYPES, load_training_events
+from sluice_components.ingest.views.history import require_matches
 from sluice_components.privacy.screen import SUBJECT, Screen
 from sluice_components.progress import report_progress
 from sluice_components.project.config import UNREADABLE, Join, as_parameter

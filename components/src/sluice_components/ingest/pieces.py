@@ -8,9 +8,8 @@ import pyarrow.parquet as pq
 from sluice_base.text import format_size
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import join_types, to_text
 from sluice_components.table.batches import exceeds_floats
-from sluice_components.table.declared import declare_field, find_declared
+from sluice_components.table.declared import declare_field, find_declared, join_types, to_text
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.file import LEAST_LIMIT
 from sluice_components.table.width import require_width

@@ -13,11 +13,11 @@ import pyarrow.compute as pc
 import sqlalchemy as sa
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import build_decimal_type
 from sluice_components.table.declared import (
     CATEGORY,
     INVALID_TEXT,
     Declared,
+    build_decimal_type,
     build_decimals,
     build_declared,
     declare_field,

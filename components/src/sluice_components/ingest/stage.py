@@ -21,8 +21,7 @@ from sluice_components.ingest.columns import (
 from sluice_components.ingest.fingerprint import require_unchanged
 from sluice_components.ingest.join import left_join
 from sluice_components.ingest.memory import fits_in_memory, require_memory
-from sluice_components.ingest.open_source import open_files
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, open_files, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.source_kind import find_versions
 from sluice_components.ingest.topic_keys import check_repeated_keys

@@ -11,7 +11,7 @@ from sluice_features.online.stream_fields import change_status
 from sluice_ledger.url import find_sqlite_file
 
 from sluice_components.materialize.views import OnlineView
-from sluice_components.moved_folder import find_moved_folder
+from sluice_components.workspace import find_moved_folder
 
 
 def find_origin(store: OnlineStore) -> str:

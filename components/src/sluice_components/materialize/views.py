@@ -5,9 +5,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from sluice_features.definition import Key, ViewSpec
+from sluice_features.definition import Key, ViewSpec, parse_spec
 from sluice_features.online import ViewStatus
-from sluice_features.packaged import parse_spec
 from sluice_package.package import ModelPackage
 
 from sluice_components.ingest.source_file import join_address

@@ -10,7 +10,7 @@ import pandas as pd
 from numpy.typing import NDArray
 from sluice_core.api.metric import Metric
 from sluice_package.history import Origin
-from sluice_package.holdout_measures import compute_error_losses
+from sluice_package.holdout import compute_error_losses
 from sluice_package.objective import Goal, Objective
 
 from sluice_components.errors import ComponentError

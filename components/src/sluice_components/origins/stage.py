@@ -2,26 +2,39 @@
 
 import logging
 import math
-from collections.abc import Sequence
-from datetime import date
+import platform
+import sys
+from collections.abc import Iterator, Sequence
+from datetime import date, timedelta
+from importlib.metadata import version
+from importlib.util import find_spec
 from itertools import chain, pairwise
 from typing import Any, Final
 
 import numpy as np
-from sluice_package.history import History, Origin, read_history
+from sluice_core.api.metric import Metric
+from sluice_judge.period_losses import MIN_PERIODS, compare_periods
+from sluice_judge.policy import choose_accuracy_margin, get_default_margin
+from sluice_package.history import Cause, Finding, History, Origin, read_history
+from sluice_package.model_code import list_imports
 from sluice_package.objective import Goal, Objective
 from sluice_package.package import ModelPackage
 
-from sluice_components.environment import digest_json
+from sluice_components.environment import (
+    NEEDED_TO_PREDICT,
+    OUR_SOURCE,
+    digest_json,
+    find_packages,
+    source_digest,
+)
 from sluice_components.evaluation_report import FeatureSelection, unpack_report
-from sluice_components.origins import findings
 from sluice_components.origins.choice import build_choice, list_variants
 from sluice_components.origins.fits import METRIC_NAMES, Simulator, choose_metric
-from sluice_components.origins.recipe import list_parts
 from sluice_components.origins.timeline import DAY, PERIOD_DAYS, Timeline
 from sluice_components.parameter import unpack
-from sluice_components.project.config import Project
+from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.estimator import Estimator
+from sluice_components.project.own_code import find_own_code, get_section
 from sluice_components.registry import CHAMPION, connect, folder_of
 from sluice_components.registry_address import sqlite_file
 from sluice_components.registry_file import LazyClient
@@ -39,6 +52,19 @@ MAX_SPAN: Final = 4
 MIN_KNOWN_DAYS, MIN_KNOWN_ROWS, MIN_CLASS_ROWS = 14, 300, 10
 
 log = logging.getLogger(__name__)
+
+_NOT_IN_RECIPE: Final = frozenset(
+    {"name", "register", "label_delay", "slices", "protected"}
+    | {"acceptance", "champion", "checks", "serving_test"}
+)
+"""The sections that only judge or name a model."""
+_KNOWN: Final = frozenset({"sklearn", *NEEDED_TO_PREDICT, *sys.stdlib_module_names})
+"""The version identifies these modules. A team can edit its own without changing the version."""
+
+_SETTLING: Final = timedelta(days=28)
+"""Late labels and corrections may change the newest rows for this long, plus the label delay."""
+_AFTER_GAP: Final = 3
+"""The origins that must follow a gap."""
 
 
 def validate_history(
@@ -62,7 +88,7 @@ def validate_history(
         latest: The history of the previous run.
         fitted: The metadata of the evaluated model, with the results of any search or selection.
     """
-    unsupported, project = list(findings.list_unsupported(project)), _resolve(project, fitted or {})
+    unsupported, project = list(list_unsupported(project)), _resolve(project, fitted or {})
     timeline, parts, metric = (
         Timeline.read(clean, project, plan),
         list_parts(project),
@@ -70,7 +96,7 @@ def validate_history(
     )
     recipe, delay = digest_json(parts), project.known_after.total_seconds()
     if timeline.rows.empty:
-        proof = findings.judge_refits((), metric)
+        proof = judge_refits((), metric)
         return History(recipe=recipe, parts=parts, label_delay_seconds=delay, proof=proof)
     comparable = [
         one
@@ -83,14 +109,14 @@ def validate_history(
     )
     origins = _measure(timeline, objective, _plan(timeline, objective, edges, kept, recipe), cached)
     is_same = bool(champion and champion.recipe == recipe)
-    obstacles = findings.list_obstacles(timeline, origins, champion, is_same=is_same)
+    obstacles = list_obstacles(timeline, origins, champion, is_same=is_same)
     obstacle = next(chain(unsupported, obstacles), None)
-    proofs = [findings.judge_refits(origins[:count], metric) for count in range(len(origins) + 1)]
+    proofs = [judge_refits(origins[:count], metric) for count in range(len(origins) + 1)]
     change = None
     if champion and not is_same and champion in comparable:
         same_until = timeline.find_first_change(champion, with_inputs=False)
         shared = [one for one in origins if one.end <= same_until]
-        change = obstacle or findings.judge_change(shared, champion, metric)
+        change = obstacle or judge_change(shared, champion, metric)
     end = timeline.last_day + DAY
     newest = min(edges[-2:][0], end - PERIOD_DAYS * DAY)
     return History(
@@ -216,3 +242,103 @@ def _measure(
             simulator.measure(*span, origins, tries_all=tries_all) if is_new else cached[span]
         )
     return origins
+
+
+def list_parts(project: Project) -> dict[str, str]:
+    """Return the digests of the code and the parameters, and the version of each library."""
+    modules = {project.estimator.class_.partition(".")[0]}
+    if function := project.features.function:
+        modules |= {name for _, name in list_imports(function.source, later=True)}
+    stated = {k: v for k, v in as_parameter(project).items() if k not in _NOT_IN_RECIPE}
+    for path, code in find_own_code(project):
+        if path[0] in stated:  # its digest stands for the files, without comments and layout
+            files: dict[str, str] = get_section(stated, path).pop("files")
+            texts = (text for name, text in code.prune().files.items() if name.endswith(".py"))
+            imported = {name for text in texts for _, name in list_imports(text, later=True)}
+            modules |= imported - {name.partition("/")[0].removesuffix(".py") for name in files}
+    own = (find_spec(name) for name in modules - _KNOWN if name.isidentifier())
+    return {
+        "code": source_digest((*OUR_SOURCE, *(one.name for one in own if one))),
+        "parameters": digest_json(stated),
+        "python": ".".join(platform.python_version_tuple()[:2]),
+        **{name: version(name) for name in (*NEEDED_TO_PREDICT, *find_packages(modules))},
+    }
+
+
+def judge_refits(origins: Sequence[Origin], metric: Metric) -> Finding:
+    """Compare refitting with keeping the older fit."""
+    pairs = [(one.older_loss, one.loss) for one in origins]
+    return _judge(pairs, metric, "a refit", "an older fit")
+
+
+def judge_change(origins: Sequence[Origin], champion: History, metric: Metric) -> Finding:
+    """Compare a recipe with the champion's, if possible with the same window and calendar."""
+    known = {(one.start, one.end): one for one in champion.origins}
+    pairs = [
+        (old.variant_losses.get(one.variant, old.loss), one.loss)
+        for one in origins
+        if (old := known.get((one.start, one.end)))
+    ]
+    return _judge(pairs, metric, "this recipe", "the champion's")
+
+
+def _judge(
+    pairs: Sequence[tuple[float | None, float | None]], metric: Metric, new: str, old: str
+) -> Finding:
+    known = np.array([one for one in pairs if None not in one], dtype=float).reshape(-1, 2)
+    if len(known) < MIN_PERIODS:
+        message = (
+            f"comparing {new} with {old} needs {MIN_PERIODS} past periods of at least a week, but"
+            f" the table allows only {len(known)}"
+        )
+        return Finding(cause=Cause.SHORT_HISTORY, message=message, periods=len(known))
+    (stable, candidate), margin = known.T, get_default_margin(metric)
+    if metric is Metric.ACCURACY and stable.any():  # this margin is absolute
+        margin = choose_accuracy_margin(stable.mean(), None) / stable.mean()
+    found, wins = compare_periods(stable, candidate, margin), int((candidate <= stable).sum())
+    figures = {"loss": found.loss, "low": found.low, "high": found.high, "margin": margin}
+    message = (
+        f"{new} was at least as good as {old} in {wins} of {len(known)} past periods; its"
+        f" {METRIC_NAMES[metric]} was {candidate.mean():.4g} against {stable.mean():.4g}, a change"
+        f" of at most {found.high:+.1%} with a margin of {margin:.1%}"
+    )
+    return Finding.model_validate(
+        {"verdict": found.verdict.value, "message": message, "periods": len(known), "wins": wins}
+        | {name: round(float(value), 6) for name, value in figures.items()}
+    )
+
+
+def list_obstacles(
+    timeline: Timeline, origins: Sequence[Origin], champion: History | None, *, is_same: bool
+) -> Iterator[Finding]:
+    """Yield each reason why the origins prove nothing about this run, whatever their losses."""
+    if champion and champion.periods and champion.periods[0].start <= timeline.start:
+        changed = timeline.find_first_change(champion, with_inputs=is_same)
+        if changed < champion.periods[-1].end - _SETTLING - timeline.project.known_after:
+            message = f"the rows from {changed} on differ from those of the champion's training"
+            yield Finding(cause=Cause.REWRITTEN_ROWS, message=message)
+    for one in origins:
+        if one.error:
+            message = f"the recipe fails on the rows that were known on {one.start} ({one.error})"
+            yield Finding(cause=Cause.FIT_FAILED, message=message)
+    gap = timeline.find_last_gap()
+    if gap and sum(one.start >= gap[1] for one in origins) < _AFTER_GAP:
+        message = (
+            f"the table has no rows between {gap[0]} and {gap[1]}, and a proof needs"
+            f" {_AFTER_GAP} periods after that gap"
+        )
+        yield Finding(cause=Cause.GAP, message=message)
+
+
+def list_unsupported(project: Project) -> Iterator[Finding]:
+    """Yield each setting with which the packaged model is not what the origins simulate."""
+    settings = {
+        "the packaged model lacks the newest rows; set `refit: true`": not project.refit,
+        "the packaged model lacks the newest rows; remove `reserve`": project.reserve
+        and not project.reserve_key,
+        "`tune` chooses the parameters with later labels; copy them to `estimator`": project.tune,
+        "`features.select` uses later labels; list the selected features": project.features.select,
+        "past fits cannot include the rows from `reviewed`": project.reviewed,
+        "past fits cannot run the steps with `after: split`": project.filters_training_rows,
+    }
+    return (Finding(cause=Cause.UNSUPPORTED, message=text) for text, on in settings.items() if on)

@@ -21,8 +21,7 @@ from sluice_base.text import Text
 from sluice_package.bytecode import find_foreign_bytecode
 from sluice_package.environment.worker import Worker
 from sluice_package.imported.description import Format, Storage
-from sluice_package.imported.flavours import SourceModel
-from sluice_package.imported.own_modules import OwnModules
+from sluice_package.imported.flavours import OwnModules, SourceModel
 from sluice_package.pickled_modules import scan_pickle
 from sluice_package.portable.problems import format_names
 

@@ -5,6 +5,7 @@ the same files in every place, and none that its digest does not cover. This is 
 boundary.
 """
 
+import ast
 import faulthandler
 import importlib
 import inspect
@@ -27,15 +28,15 @@ from typing import Any, Final, Protocol, TypeVar
 
 import numpy as np
 import pandas as pd
+from sluice_base.labels import parse_truth_value
 from sluice_package.environment.build import build_environment
 from sluice_package.environment.interpreter import read_versions
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.worker import Worker
 from sluice_package.errors import PackageError
-from sluice_package.imported.own_modules import OwnModules
+from sluice_package.imported.flavours import OwnModules
 
 from sluice_components.errors import OwnCodeError
-from sluice_components.own_code.comparisons import list_mismatches
 
 _GRACE_SECONDS: Final = 10
 """A step whose function ignores the timeout, as native code does, exits this much later."""
@@ -93,7 +94,7 @@ class LoadedFunction:
             OwnCodeError: The function failed or timed out, or expects text that was parsed.
         """
         if arguments and isinstance(arguments[0], pd.DataFrame):
-            for problem, hint in list_mismatches(self.code.prune().files, arguments[0]):
+            for problem, hint in _list_mismatches(self.code.prune().files, arguments[0]):
                 raise self.build_error(problem, hint=hint, code="ComparisonNeverMatches")
         tables = (one for one in (*arguments, *named.values()) if isinstance(one, pd.DataFrame))
         is_personal = any(one.attrs.get("personal") for one in tables)
@@ -239,3 +240,41 @@ def _limit_time(seconds: float) -> Iterator[None]:
             earlier = signal.setitimer(signal.ITIMER_REAL, seconds)
             stack.callback(signal.setitimer, signal.ITIMER_REAL, *earlier)
         yield
+
+
+def _list_mismatches(files: Mapping[str, str], rows: pd.DataFrame) -> Iterator[tuple[str, str]]:
+    """Yield the problem and the remedy for each comparison of a column with its former text."""
+    modules = ((path, ast.parse(text)) for path, text in files.items() if path.endswith(".py"))
+    for path, tree in modules:
+        for place, name, values in _list_comparisons(tree):
+            if name in rows and all(isinstance(one, str) for one in values):
+                yield from _check(f"in {path}:{place}", rows[name], list(map(str, values)))
+
+
+def _check(place: str, column: "pd.Series[Any]", texts: list[str]) -> Iterator[tuple[str, str]]:
+    for text in texts:
+        problem = f"{place} compares {column.name!r} with {text!r}"
+        if text.isalpha() and parse_truth_value(text) is not None and column.dtype.kind in "biuf":
+            yield f"{problem}, but the column is Boolean", "use True or False"
+        elif text != text.strip() and not column.isin(texts).any():
+            yield f"{problem}, but its values are trimmed", "remove the spaces"
+
+
+def _list_comparisons(tree: ast.AST) -> Iterator[tuple[int, str, list[object]]]:
+    """Yield the line, the column and the constants of each `==`, `!=`, `isin` and `map`."""
+    for node in ast.walk(tree):
+        match node:
+            case ast.Compare(left=column, ops=[ast.Eq() | ast.NotEq()], comparators=others):
+                pass
+            case ast.Call(
+                func=ast.Attribute(value=column, attr="isin" | "map"),
+                args=[ast.List(elts=others) | ast.Tuple(elts=others) | ast.Dict(keys=others)],
+            ):
+                pass
+            case _:
+                continue
+        match column:
+            case ast.Attribute(attr=name) | ast.Subscript(slice=ast.Constant(value=str(name))):
+                yield node.lineno, name, [getattr(one, "value", None) for one in others]
+            case _:
+                pass

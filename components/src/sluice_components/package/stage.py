@@ -39,6 +39,7 @@ from sluice_package.schema import Schema
 from sluice_package.seal import seal
 from sluice_package.segments import Segments
 from sluice_package.text_baseline import learn_texts
+from sluice_package.views import PackagedView, PackagedViews
 
 from sluice_components.compile import compile_model
 from sluice_components.dataset import read_frame, summarize_table
@@ -47,13 +48,12 @@ from sluice_components.errors import ModelError
 from sluice_components.evaluation_report import Evaluation, TunedThreshold, unpack_report
 from sluice_components.model_file import ReproduciblePickler, find_code
 from sluice_components.model_inputs import EXAMPLE_ROWS, class_text, read_some_rows
-from sluice_components.package.baseline import check_baseline
+from sluice_components.package.baseline import check_baseline, measure_variation
 from sluice_components.package.card import build_card
 from sluice_components.package.lineage import Origin, build_lineage
-from sluice_components.package.variation import measure_variation
-from sluice_components.package.views import describe_views
 from sluice_components.parameter import shorten_names, unpack
-from sluice_components.project.config import Project
+from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.views import to_microseconds
 from sluice_components.reviewed_rows import REPORT_KEY, drop_reviewed, read_review_report
 from sluice_components.row_hashes import dump_row_hashes
 from sluice_components.row_sample import read_sample
@@ -348,3 +348,28 @@ def _require_empty_folder(folder: Path) -> None:
             hint="choose an empty folder for the package",
             code="OutputExists",
         )
+
+
+def describe_views(project: Project) -> PackagedViews | None:
+    """Return the views that supply an input of the model, or None if no view does."""
+    views, keys = [], set[str]()
+    for view, spec in zip(project.views, project.view_specs, strict=True):
+        if used := tuple(name for name in view.names if name in project.features.names):
+            keys.update(view.keys)
+            packaged = PackagedView(
+                name=view.name,
+                digest=spec.digest,
+                spec=spec.model_dump(mode="json", exclude_defaults=True),
+                source=as_parameter(view.source),
+                features=used,
+                max_lag=to_microseconds(view.max_lag),
+                default_lag=None if view.max_lag else spec.default_lag,
+            )
+            views.append(packaged)
+    if not views:
+        return None
+    return PackagedViews(
+        views=tuple(views),
+        keys=tuple(column for column in project.columns if column.name in keys),
+        time=next((column for column in project.columns if column.name == project.time), None),
+    )

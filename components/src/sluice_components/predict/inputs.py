@@ -14,7 +14,7 @@ from sluice_package.schema import Column, ColumnType
 
 from sluice_components.dataset import content_digest
 from sluice_components.errors import JoinError, SourceError
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import read_source
 from sluice_components.ingest.source_file import join_address
 from sluice_components.predict.contract_check import REFUSAL
 from sluice_components.predict.source import SourceRows

@@ -12,7 +12,7 @@ from sluice_components.predict.errors import OutputError
 from sluice_components.predict.job import BatchJob
 from sluice_components.predict.model import REGISTRY_PREFIX
 from sluice_components.predict.source import SourceRows, fit_column
-from sluice_components.table.pandas_types import is_unnamed_index
+from sluice_components.table.parquet import is_unnamed_index
 
 VERSION: Final = "model_version"
 REQUEST_ID: Final = "request_id"

@@ -11,12 +11,11 @@ import pandas as pd
 import pyarrow as pa
 from sluice_package.bins import format_category
 from sluice_package.example_requests import build_example_inputs
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import BasePredictor, NoAnswerError
 from sluice_package.schema import Column, ColumnType
 from sluice_package.shares import Floats
-from sluice_package.sketch import Sketch
+from sluice_package.sketch import NumberSketch, Sketch
 
 from sluice_components.predict.contract_check import check_rows
 from sluice_components.table.convert import SettledFormat, convert_column

@@ -4,15 +4,18 @@ All IDs are derived from the content, so a repeated batch is counted once.
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from itertools import compress
 from typing import Any, Final
 
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from sluice_core.text import format_count
 from sluice_ledger.batch import digest_user, join_subjects
-from sluice_ledger.input_table import list_subjects
+from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
     MAX_WAITING_REVIEWS,
@@ -22,8 +25,18 @@ from sluice_ledger.monitoring import (
     ReviewRow,
     SummaryRecord,
 )
+from sluice_ledger.recorded_inputs import (
+    UNFIT_ROW,
+    InputBlock,
+    InputStore,
+    InputTable,
+    is_sampled,
+    list_subjects,
+)
 from sluice_ledger.records import Prediction, Target, canonical_text
+from sluice_ledger.segments import ABSENT, MAX_COLUMNS, build_segment_key
 from sluice_ledger.validation import MAX_CLASSES
+from sluice_package.package import ModelPackage
 from sluice_package.recorded_columns import find_recorded_columns
 from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
@@ -32,16 +45,17 @@ from sluice_package.subjects import SubjectColumn, find_subject_column, spell_su
 from sluice_package.summary import Summary, summarize
 
 from sluice_components.environment import digest_json
+from sluice_components.errors import ContractError
 from sluice_components.predict.answers import Answers, BatchModel
 from sluice_components.predict.batch_revision import name_batch_revision
-from sluice_components.predict.input_recorder import BatchInputRecorder
 from sluice_components.predict.inputs import Cells
 from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.output import REQUEST_ID
-from sluice_components.predict.segments import SEGMENTS, append_segments
-from sluice_components.table.arrow_types import to_text
-from sluice_components.table.declared import find_declared, to_input
+from sluice_components.retry import retry
+from sluice_components.table.convert import convert_column
+from sluice_components.table.declared import find_declared, to_input, to_text
 from sluice_components.table.spool import TableSpool
+from sluice_components.table.times import drop_far_times, is_time
 
 WRITE_ROWS: Final = 5_000
 """Predictions per write. Model servers can write between two of these."""
@@ -49,6 +63,9 @@ _ID_DIGITS: Final = 16
 _INPUTS: Final = "inputs"
 _EXTRAS: Final = "extras"
 _SUBJECT: Final = "subject"
+
+SEGMENTS: Final = "segments"
+"""The column of a spooled table that holds `Prediction.segments`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,3 +253,110 @@ class BatchRecorder:
             )
             for one, answer in ((one, answers[one.position]) for one in selected)
         ]
+
+
+class BatchInputRecorder:
+    """Samples and sends the rows of one batch."""
+
+    def __init__(self, ledger: InputStore, deployment: str, package: ModelPackage) -> None:
+        """Read the deployment's policy."""
+        self._ledger, self._deployment = ledger, deployment
+        self._layout = find_recorded_columns(package)
+        self._keys = [key.name for key in package.views.keys] if package.views else []
+        self._dropped, self._problem, self._has_failed = 0, "", False
+        self._policy = ledger.read_recording(deployment).policy
+
+    def add(self, predictions: Sequence[Prediction], parts: Sequence[pa.StructArray]) -> None:
+        """Store the sampled rows, whose columns are the fields of `parts`."""
+        if (policy := self._policy) is None:
+            return
+        mask = [is_sampled(one.request_id, 0, policy.sample_rate) for one in predictions]
+        if not any(mask):
+            return
+        tables = (pa.Table.from_struct_array(one.filter(mask)) for one in parts)
+        columns = {name: one[name] for one in tables for name in one.column_names}
+        for block in self._build_table(list(compress(predictions, mask)), columns).split(policy):
+            if block is None:
+                self._dropped, self._problem = self._dropped + 1, UNFIT_ROW
+            elif self._has_failed or not self._send(block):
+                self._dropped += block.count_rows()
+
+    def finish(self) -> list[str]:
+        """Report the dropped rows to the ledger, and return a warning if there are any."""
+        if not self._dropped:
+            return []
+        with suppress(LedgerError):
+            self._ledger.report_dropped_inputs(self._deployment, self._dropped, self._problem)
+        rows = format_count(self._dropped, "row")
+        return [f"the inputs of {rows} were not recorded: {self._problem}"]
+
+    def _send(self, block: InputBlock) -> bool:
+        try:
+            retry(lambda: self._ledger.append_inputs(block), StoreError)
+        except LedgerError as error:
+            self._problem, self._has_failed = str(error), True
+        return not self._has_failed
+
+    def _build_table(
+        self, rows: Sequence[Prediction], columns: dict[str, pa.ChunkedArray]
+    ) -> InputTable:
+        # An invalid segment column is omitted, because null would mean a missing value.
+        for one in (one for one in self._layout.optional if one.name in columns):
+            with suppress(ContractError):
+                found = convert_column(columns.pop(one.name), one.type, one.name)
+                if found.unreadable.null_count == len(rows):
+                    columns[one.name] = found.values  # noqa: PD011 - not pandas
+        types = {name: kind for name, kind in self._layout.types.items() if name in columns}
+        keys = [_to_cells(columns[name]) for name in self._keys]
+        header = InputBlock(
+            deployment=self._deployment,
+            revision=rows[0].revision,
+            requests=[(one.request_id, one.at, [0]) for one in rows],
+            types=types,
+            withheld=self._layout.withheld,
+            body="",
+            subjects=list_subjects((), [one.row_subject for one in rows], keys),
+        )
+        return InputTable(header, {name: _to_cells(columns[name]) for name in types})
+
+
+def _to_cells(values: pa.ChunkedArray) -> list[Any]:
+    if pa.types.is_timestamp(values.type):
+        values = values.cast(pa.timestamp("us"), safe=False).cast(pa.int64())
+    return list(values.to_pylist())
+
+
+def append_segments(
+    table: pa.Table,
+    definitions: Iterable[SegmentColumn],
+    revision: str,
+    inputs: pd.DataFrame,
+    piece: pa.Table,
+) -> pa.Table:
+    """Return the table with the column `SEGMENTS`, or unchanged if there are no definitions.
+
+    Args:
+        table: One row for each row of `inputs`.
+        definitions: The columns to tag.
+        revision: The revision whose package defines them.
+        inputs: The model's inputs, indexed by their position in `piece`.
+        piece: The source rows, which may have the columns that are not inputs.
+    """
+    tags = {
+        build_segment_key(revision, one.column): _assign(one, inputs, piece)
+        for one in list(definitions)[:MAX_COLUMNS]
+    }
+    return table.append_column(SEGMENTS, pa.table(tags).to_struct_array()) if tags else table
+
+
+def _assign(definition: SegmentColumn, inputs: pd.DataFrame, piece: pa.Table) -> list[str]:
+    values: Any
+    if definition.column in inputs:
+        values = pa.array(inputs[definition.column], from_pandas=True)
+    elif definition.column in piece.schema.names:
+        values = to_input(piece[definition.column], find_declared(piece.field(definition.column)))
+        values = drop_far_times(values) if is_time(values.type) else values
+        values = values.take(inputs.index.to_numpy())
+    else:
+        return [ABSENT] * len(inputs)
+    return definition.assign(values.to_pylist())

@@ -38,7 +38,7 @@ from sluice_components.predict.model_rows import ANCHOR, CANDIDATE, ModelRows
 from sluice_components.predict.recorder import WRITE_ROWS, RowTagger
 from sluice_components.predict.source import SourceRows
 from sluice_components.predict.views import add_view_features
-from sluice_components.table.arrow_types import to_text
+from sluice_components.table.declared import to_text
 
 _GROUPS: Final = 2**16
 """Rows are recorded as if this many users had sent them, so that gates discount repeated rows."""

@@ -17,12 +17,19 @@ from sluice_components.predict.job import BatchJob
 from sluice_components.predict.pieces import AddPiece, Pieces
 from sluice_components.predict.training_source import TrainingSource
 from sluice_components.project.source import Source
-from sluice_components.table.arrow_types import has_text, join_types, to_text
 from sluice_components.table.batches import exceeds_floats
-from sluice_components.table.declared import INVALID_TEXT, JSON_NUMBER, declare_field, find_declared
+from sluice_components.table.declared import (
+    INVALID_TEXT,
+    JSON_NUMBER,
+    declare_field,
+    find_declared,
+    has_text,
+    join_types,
+    to_text,
+)
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType, TableFormat
-from sluice_components.table.nested import convert_leaves
+from sluice_components.table.parquet import convert_leaves
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import NOT_IN_TABLE, choose_type
 from sluice_components.table.records import format_cell

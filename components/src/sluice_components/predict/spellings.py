@@ -7,8 +7,8 @@ import pyarrow.compute as pc
 from sluice_package.portable.spelling import Categories, Spelling
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.table.arrow_types import has_text, simplify_type, to_text
 from sluice_components.table.cells import clean_text
+from sluice_components.table.declared import has_text, simplify_type, to_text
 
 
 class CellRestorer:

@@ -15,14 +15,13 @@ from sluice_components.predict.spellings import CellRestorer
 from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target
-from sluice_components.table.convert import SettledFormat
+from sluice_components.table.convert import SettledFormat, keep_trained_unit
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import FileType
 from sluice_components.table.partition import find_stored
 from sluice_components.table.read import choose_type, find_places, open_table
 from sluice_components.table.settle import ColumnEvidence
 from sluice_components.table.spellings import OMITTED, to_settings
-from sluice_components.table.units import keep_trained_unit
 
 _NUMBER_KEYS: Final = frozenset({"decimal", "thousands"})
 _CELL_KEYS: Final = _NUMBER_KEYS | {"dates", "last_year", "missing", "timezone"}

@@ -14,7 +14,7 @@ from pydantic import (
     PlainSerializer,
 )
 from pydantic.json_schema import WithJsonSchema
-from sluice_base import durations
+from sluice_base import times
 from sluice_base.errors import InvalidValueError
 
 _DATE = re.compile(r"\d{4}-\d{2}-\d{2}")
@@ -52,7 +52,7 @@ def parse_duration(value: Any) -> Any:
     """
     if not isinstance(value, str):
         return value
-    duration = durations.parse_duration(value)
+    duration = times.parse_duration(value)
     if duration.microseconds:
         raise InvalidValueError(
             f"{value} is not a whole number of seconds", hint="round it", code="InvalidDuration"

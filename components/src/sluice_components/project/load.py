@@ -6,15 +6,13 @@ from typing import Any, Final
 
 from sluice_base.errors import InvalidValueError
 
-from sluice_components.errors import ProjectError
+from sluice_components.errors import KeyPath, Problem, ProjectError
 from sluice_components.parameter import LONGEST_PACKED, packed_size
-from sluice_components.problem import KeyPath, Problem
-from sluice_components.project.avro_schemas import inline_schemas
+from sluice_components.project.code_files import read_function
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.includes import inline_schemas, inline_views
 from sluice_components.project.own_code import OwnCode, find_own_code
-from sluice_components.project.own_function import read_function
 from sluice_components.project.parse import parse_sections
-from sluice_components.project.shared_views import inline_views
 from sluice_components.project.validation import find_conflicts
 from sluice_components.project.yaml_document import Document, read_document
 

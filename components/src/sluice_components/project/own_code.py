@@ -12,7 +12,7 @@ from typing import Annotated, Any, Final, Literal, Self
 from pydantic import AfterValidator, ConfigDict, Field, field_validator, model_validator
 from sluice_base.errors import InvalidValueError
 
-from sluice_components.problem import KeyPath
+from sluice_components.errors import KeyPath
 from sluice_components.project.field_types import ColumnName, Duration, Section
 
 _LONGEST_NAME: Final = 30

@@ -8,15 +8,16 @@ from difflib import get_close_matches
 from functools import cache, partial
 from typing import Any
 
+import yaml
 from pydantic import TypeAdapter, ValidationError
 from pydantic_core import ErrorDetails
 from sluice_base.errors import InvalidValueError
 from sluice_package.errors import ContractError
 
 from sluice_components.credentials import shows_secret
-from sluice_components.problem import KeyPath, Problem
+from sluice_components.errors import KeyPath, Problem
 from sluice_components.project.config import Project
-from sluice_components.project.example_values import format_example
+from sluice_components.project.template import SNIPPETS
 
 MESSAGES: Mapping[str, str] = {
     "string_type": "must be a string",
@@ -39,6 +40,9 @@ MESSAGES: Mapping[str, str] = {
     "datetime_type": "must be a date or a timestamp, such as 2013-01-31",
 }
 """Replacements for pydantic's error messages, by error type. Other types keep the original."""
+
+_WIDTH = 1000
+"""Line width large enough to keep every example on one line."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,7 +159,7 @@ def _classify_value(kind: str, problem: Callable[..., Problem]) -> Problem:
 def _format_message(detail: ErrorDetails) -> str:
     kind, given = detail["type"], detail["input"]
     if kind == "missing":
-        example = format_example(detail["loc"])
+        example = _format_example(detail["loc"])
         like = f", for example `{example}`" if example else ""
         return f"the key {str(detail['loc'][-1])!r} is missing; add it{like}"
     if kind == "extra_forbidden":
@@ -236,3 +240,36 @@ def _resolve(schema: dict[str, Any], node: dict[str, Any]) -> dict[str, Any]:
         definitions: dict[str, dict[str, Any]] = schema["$defs"]
         return definitions[node["$ref"].removeprefix("#/$defs/")]
     return node
+
+
+def _format_example(path: KeyPath) -> str:
+    """Return the key with its value from the `sluice init` template, or "" if it has none."""
+    node: Any = _load_examples()
+    for step in path:
+        node = _find_example_child(node, step)
+    return "" if node is None else _format_flow({path[-1]: _shorten_lists(node)})
+
+
+@cache
+def _load_examples() -> dict[str, Any]:
+    lines = "\n".join(SNIPPETS.values()).format(name="churn").splitlines()
+    return dict(yaml.safe_load("\n".join(line.removeprefix("#") for line in lines)))
+
+
+def _find_example_child(node: Any, step: str | int) -> Any:
+    if isinstance(node, list):
+        return node[0] if isinstance(step, int) and node else None
+    # A missing step may be the tag that pydantic inserts into the path of a union.
+    return node.get(step, node if step == node.get("method") else None) if node else None
+
+
+def _shorten_lists(node: Any) -> Any:
+    """Truncate every list to its first item."""
+    if isinstance(node, dict):
+        return {key: _shorten_lists(value) for key, value in node.items()}
+    return [_shorten_lists(item) for item in node[:1]] if isinstance(node, list) else node
+
+
+def _format_flow(value: dict[str | int, Any]) -> str:
+    text = yaml.safe_dump(value, default_flow_style=True, sort_keys=False, width=_WIDTH)
+    return text.strip()[1:-1]

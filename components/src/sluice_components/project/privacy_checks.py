@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.problem import KeyPath, Problem
+from sluice_components.errors import KeyPath, Problem
 from sluice_components.project.features import Features
 from sluice_components.project.quality import Quality
 from sluice_components.project.split import GroupedSplit, Split

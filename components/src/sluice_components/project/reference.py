@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from sluice_components.project.json_schema import describe_key, project_json_schema
+from sluice_components.project.template import describe_key, project_json_schema
 
 Node = dict[str, Any]
 

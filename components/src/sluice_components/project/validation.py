@@ -16,7 +16,7 @@ from sluice_package.objective import (
 )
 from sluice_package.schema import Column, ColumnType
 
-from sluice_components.problem import KeyPath, Problem
+from sluice_components.errors import KeyPath, Problem
 from sluice_components.project.checks import (
     Acceptance,
     BaselineCheck,

@@ -9,7 +9,7 @@ from sluice_features.definition import Function
 from sluice_package.schema import Column, ColumnType
 from sluice_topics.metadata import CHANGED_AT
 
-from sluice_components.problem import KeyPath, Problem
+from sluice_components.errors import KeyPath, Problem
 from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target

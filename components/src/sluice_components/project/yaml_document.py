@@ -13,8 +13,7 @@ import yaml
 from sluice_core.yaml_loader import YamlLimitError, check_yaml_limits
 from sluice_kube.yaml_keys import find_repeated_keys
 
-from sluice_components.errors import ProjectError
-from sluice_components.problem import FilePosition, KeyPath, Problem, format_path
+from sluice_components.errors import FilePosition, KeyPath, Problem, ProjectError, format_path
 
 _INT = "tag:yaml.org,2002:int"
 _FLOAT = "tag:yaml.org,2002:float"

@@ -12,8 +12,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from sluice_base.masking import hide_passwords
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PEM_START, SHORT_ID, PrivateKey
+from sluice_core.signing.keys import PEM_START, SHORT_ID, PrivateKey, SigningError
 from sluice_core.signing.package import parse_signature, sign_files
 from sluice_package.atomic_write import write_atomically
 from sluice_package.digest import MANIFEST, sha256_of_file

@@ -1,4 +1,8 @@
-"""Registers a package: logs the run, stores the package and moves the alias."""
+"""Registers a package: logs the run, stores the package and moves the alias.
+
+A package also records the git commit and the comparison with the champion. Both can change while
+the model does not: after a promotion, the same training run compares the model with itself.
+"""
 
 import json
 import logging
@@ -6,10 +10,12 @@ import os
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
+from sluice_package.layout import CARD, HISTORY, LINEAGE, METRICS
 from sluice_package.package import ModelPackage
 
+from sluice_components.environment import digest_json
 from sluice_components.errors import AcceptanceError, RegistrationError, RegistryUnavailableError
 from sluice_components.evaluation_report import pack_report
 from sluice_components.model_source import locate_version
@@ -36,7 +42,6 @@ from sluice_components.register.repair import (
     format_repair_advice,
     repair_version,
 )
-from sluice_components.register.same_model import MODEL_TAG, digest_model, find_deployed_version
 from sluice_components.register.signatures import find_signing_key, sign_package, write_signature
 from sluice_components.registry import (
     CHAMPION,
@@ -54,6 +59,9 @@ from sluice_components.serving_report import ServingReport
 from sluice_components.step_failure import report_permanent_failure
 
 log = logging.getLogger(__name__)
+
+MODEL_TAG: Final = "sluice.model"
+_OUTCOME_TAG: Final = "sluice.rollout.outcome"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -181,7 +189,7 @@ def _find_reusable_version(
     client: LazyClient, package: ModelPackage, location: RegistryLocation, *, is_accepted: bool
 ) -> RegisteredVersion | None:
     """Return the version that has this model, after repairing its package if necessary."""
-    if is_accepted and (deployed := find_deployed_version(client, location.name, package)):
+    if is_accepted and (deployed := _find_deployed_version(client, location.name, package)):
         with suppress(NoIntactCopyError):  # the new package has another evaluation
             _repair(deployed, package, location)
             return deployed
@@ -289,3 +297,24 @@ def find_or_create_experiment(client: Any, location: RegistryLocation) -> str:
         return str(known.experiment_id)
     artifacts = to_artifact_uri(location.artifacts) or None
     return str(client.create_experiment(location.name, artifact_location=artifacts))
+
+
+def digest_model(package: ModelPackage) -> str:
+    """Return a digest of the model's files, data, code, parameters and environment."""
+    files = package.manifest.files
+    kept = {path: files[path] for path in files if path not in {CARD, HISTORY, LINEAGE, METRICS}}
+    return digest_json([kept, {**package.lineage, "code": package.lineage["code"]["digest"]}])
+
+
+def _find_deployed_version(
+    client: LazyClient, name: str, package: ModelPackage
+) -> RegisteredVersion | None:
+    """Return the champion if it is the same model, or else the newest match with a rollout."""
+    same = client.find_tagged(name, MODEL_TAG, digest_model(package))
+    if not same:
+        return None
+    found = client.find_alias(name, CHAMPION)
+    if found is None or found.version not in same:
+        tried = [number for number, tags in same.items() if _OUTCOME_TAG in tags]
+        found = client.find_version(name, tried[0]) if tried else None
+    return found

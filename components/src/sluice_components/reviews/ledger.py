@@ -1,6 +1,8 @@
 """Reads reviewed rows from the ledger."""
 
+import heapq
 import json
+import math
 import os
 from collections.abc import Collection, Iterator
 from contextlib import closing, contextmanager
@@ -9,16 +11,16 @@ from typing import Any, Final
 
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.interface import Ledger
-from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewRow
+from sluice_ledger.monitoring import DocumentKey, DocumentKind, ReviewReason, ReviewRow
+from sluice_ledger.recorded_inputs import InputStore, RecordedRows, iterate_inputs
 from sluice_ledger.url import find_sqlite_file, open_ledger, sqlite_url
 
 from sluice_components.environment import digest_json
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.parameter import unpack
 from sluice_components.predict.batch_revision import name_batch_revision
-from sluice_components.project.config import Reviewed
-from sluice_components.reviewed_rows import build_row_key
-from sluice_components.reviews.recorded import read_recorded, select_recorded
+from sluice_components.project.config import Recorded, Reviewed
+from sluice_components.reviewed_rows import RECORDED, build_row_key
 from sluice_components.step_failure import report_permanent_failure
 
 URL_VARIABLE: Final = "SLUICE_LEDGER_URL"
@@ -74,8 +76,8 @@ def read_reviews(
         labelled = iterate_reviews(ledger, reviewed.deployment, labelled=True)
         rows = {build_row_key(row.request_id, row.row): row for row in labelled if row.labelled_by}
         if reviewed.recorded:
-            wanted = keys or select_recorded(ledger, reviewed.deployment, reviewed.recorded)
-            rows = read_recorded(ledger, reviewed.deployment, set(wanted)) | rows
+            wanted = keys or _select_recorded(ledger, reviewed.deployment, reviewed.recorded)
+            rows = _read_recorded(ledger, reviewed.deployment, set(wanted)) | rows
     return {key: rows[key] for key in sorted(rows if keys is None else rows.keys() & keys)}
 
 
@@ -125,3 +127,42 @@ def digest_reviews(base: Path | str, reviewed: Reviewed) -> str:
 def digest_reviews_plain(base: str, reviewed: dict[str, Any]) -> str:
     """Run `digest_reviews` with plain pipeline arguments."""
     return digest_reviews(base, Reviewed.model_validate(unpack(reviewed)))
+
+
+def _select_recorded(ledger: InputStore, deployment: str, settings: Recorded) -> set[str]:
+    """Return the keys of the newest labelled rows before those that are reserved."""
+    reserved = math.ceil(settings.reserve * ledger.read_recording(deployment).labelled)
+    times = ((rows.at[place], key) for key, rows, place in _iterate_labelled(ledger, deployment))
+    return {key for _, key in heapq.nlargest(reserved + settings.max_rows, times)[reserved:]}
+
+
+def _read_recorded(ledger: InputStore, deployment: str, keys: set[str]) -> dict[str, ReviewRow]:
+    """Return the labelled rows that have these keys, in the form of reviewed rows."""
+    return {
+        key: ReviewRow(
+            request_id=rows.request_ids[place],
+            row=rows.rows[place],
+            deployment=deployment,
+            revision=rows.revision,
+            inputs=json.dumps(
+                {n: one for n, one in rows.format_inputs(place).items() if n in rows.columns}
+            ),
+            prediction="",
+            confidence=None,
+            reason=ReviewReason.RANDOM,
+            at=rows.at[place],
+            label=rows.labels[place],
+            labelled_by=RECORDED,
+        )
+        for key, rows, place in _iterate_labelled(ledger, deployment)
+        if key in keys
+    }
+
+
+def _iterate_labelled(
+    ledger: InputStore, deployment: str
+) -> Iterator[tuple[str, RecordedRows, int]]:
+    for rows in iterate_inputs(ledger, deployment):
+        for place, label in enumerate(rows.labels):
+            if label is not None:
+                yield build_row_key(rows.request_ids[place], rows.rows[place]), rows, place

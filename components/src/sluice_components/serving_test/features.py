@@ -7,8 +7,8 @@ from typing import Any, Final
 import numpy as np
 import pandas as pd
 import pyarrow as pa
+from sluice_features.definition import parse_spec
 from sluice_features.online import open_store, write_values
-from sluice_features.packaged import parse_spec
 from sluice_package.views import PackagedViews
 
 _AHEAD: Final = 86_400_000_000

@@ -1,4 +1,9 @@
-"""Runs SQL queries and Python functions on the workers of a Spark cluster."""
+"""Runs SQL queries and Python functions on the workers of a Spark cluster.
+
+The server ends a response stream after 2 minutes, and abandons the job unless the client reattaches
+within 5 more (`spark.connect.execute.manager.detachedTimeout`). The client reattaches only when it
+has read the whole stream, which takes longer if each result is written to a slow target.
+"""
 
 import errno
 import pickle
@@ -10,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
+from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
 import cloudpickle  # type: ignore[import-untyped]
@@ -22,7 +28,6 @@ from sluice_components.project.spark import SparkSettings
 from sluice_components.spark import worker
 from sluice_components.spark.connection import SETTINGS, connect, convert_errors
 from sluice_components.spark.errors import SparkError, SparkUnavailableError
-from sluice_components.spark.read_ahead import read_ahead
 from sluice_components.spark.staging import ADVICE, create_staging
 from sluice_components.spark.stream import CHECKPOINT, Stream, build_sink
 
@@ -270,3 +275,29 @@ def _write_empty(schema: pa.Schema, folder: Path) -> str:
 
 def _dump(value: Any, path: Path) -> None:
     path.write_bytes(cloudpickle.dumps(value))
+
+
+def read_ahead(results: Iterable[Result]) -> Iterator[Result]:
+    """Yield the results, which a thread collects without a limit, and then raise their error."""
+    received = SimpleQueue[tuple[Result] | BaseException | None]()
+    is_closed = threading.Event()
+
+    def collect() -> None:
+        try:
+            for result in results:
+                received.put((result,))
+                if is_closed.is_set():
+                    break
+        except BaseException as error:  # noqa: BLE001 - the consumer raises it
+            received.put(error)
+        else:
+            received.put(None)
+
+    threading.Thread(target=collect, name="spark-results", daemon=True).start()
+    try:
+        while (item := received.get()) is not None:
+            if isinstance(item, BaseException):
+                raise item
+            yield item[0]
+    finally:
+        is_closed.set()

@@ -11,9 +11,8 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import EXACT_FLOAT
-from sluice_components.table.declared import INVALID_TEXT, find_declared, has_varying_type
+from sluice_components.table.declared import INVALID_TEXT, find_declared, has_varying_type, to_text
 from sluice_components.table.delimited import iter_delimited, iter_line_numbers
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.fields import FieldCollector

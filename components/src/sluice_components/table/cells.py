@@ -15,9 +15,14 @@ import pyarrow.compute as pc
 from sluice_package.portable.number_text import NOTATION, SPACED, SPACER, STYLES
 from sluice_package.portable.time_text import DATE_PARTS, NAMED_UTC, UNIX_UNITS, has_zone_in_pattern
 
-from sluice_components.table.clocks import read_day_numbers, read_unix_times, split_zones, to_utc
 from sluice_components.table.format import NumberStyle
-from sluice_components.table.times import ZONE_PATTERN
+from sluice_components.table.times import (
+    ZONE_PATTERN,
+    read_day_numbers,
+    read_unix_times,
+    split_zones,
+    to_utc,
+)
 
 ANY_NOTATION: Final = "|".join((*(pattern for pattern, _ in NOTATION), SPACED))
 _DATE: Final = r"^([0-9]{1,2})([./-])([0-9]{1,2})[./-]([0-9]{4}|[0-9]{2})(?:[ T].*)?$"

@@ -5,18 +5,20 @@ quarantine its row and quote it. The format of numbers and dates is inferred fro
 with the source's settings as the fallback.
 """
 
-from collections.abc import Callable, Mapping
+import re
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_base.labels import FALSE, TRUE
-from sluice_package.portable.number_text import AMBIGUOUS, PLAIN
+from sluice_package.portable.number_text import AMBIGUOUS, PLAIN, SYMBOLS
 from sluice_package.portable.time_text import LAST_SURE_YEAR
 from sluice_package.schema import ColumnType
 
 from sluice_components.errors import ContractError
-from sluice_components.table.arrow_types import has_text, simplify_type, to_text
 from sluice_components.table.cells import (
     EXACT_FLOAT,
     DateEvidence,
@@ -26,10 +28,9 @@ from sluice_components.table.cells import (
     to_moments,
     to_plain_numbers,
 )
-from sluice_components.table.clocks import to_utc
+from sluice_components.table.declared import has_text, simplify_type, to_text
 from sluice_components.table.format import NumberStyle, TableFormat
-from sluice_components.table.times import drop_far_times
-from sluice_components.table.units import ANY_UNIT, choose_unit, count_units, find_other_units
+from sluice_components.table.times import drop_far_times, to_utc
 
 _TRUE, _FALSE = pa.array(sorted(TRUE)), pa.array(sorted(FALSE))
 _BOOLEAN_WORDS = "true/false, t/f, yes/no, y/n, 1/0 or 1.0/0.0"
@@ -37,6 +38,10 @@ _BOOLEAN_WORDS = "true/false, t/f, yes/no, y/n, 1/0 or 1.0/0.0"
 _WIDE = pa.decimal128(38, 0)
 """A type that holds every 64-bit integer, and also larger ones."""
 _LEAST, _MOST = (pa.scalar(bound, _WIDE) for bound in (-(2**63), 2**63 - 1))
+
+PERCENT: Final = "%"
+ANY_UNIT: Final = "|".join(map(re.escape, SYMBOLS))
+_CODES: Final = {"USD": "$", "EUR": "€", "GBP": "£"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -325,3 +330,41 @@ _DIRECT: Mapping[tuple[str, ColumnType], Callable[[pa.ChunkedArray], pa.ChunkedA
         pa.timestamp("us"), safe=False
     ),
 }
+
+
+def count_units(text: pa.ChunkedArray, weights: pa.ChunkedArray | None = None) -> Counter[str]:
+    """Count the cells by their unit. `weights` gives the number of occurrences of each."""
+    units = _read_units(text)
+    weights = pa.chunked_array([pa.repeat(1, len(text))]) if weights is None else weights
+    names = units.drop_null().unique().to_pylist()
+    return Counter({one: pc.sum(weights.filter(pc.equal(units, one))).as_py() for one in names})
+
+
+def choose_unit(counts: Mapping[str, int]) -> str | None:
+    """Return a column's unit: a symbol, "" for plain numbers, or None if no cell has a symbol."""
+    if not (symbols := sorted(filter(None, counts))):
+        return None
+    unit = max(symbols, key=counts.__getitem__)
+    return "" if unit == PERCENT and counts.get("", 0) > counts[unit] else unit
+
+
+def keep_trained_unit(unit: str | None, symbols: Collection[str]) -> str | None:
+    """Return the unit that a model expects of a column which had these symbols in training."""
+    trained = {_CODES.get(one, one) for one in symbols}
+    is_other = unit and unit not in trained and (trained or unit == PERCENT)
+    return min(trained, default="") if is_other else unit
+
+
+def find_other_units(text: pa.ChunkedArray, unit: str) -> pa.ChunkedArray:
+    """Return a mask of the cells in another unit. Only a currency may be omitted."""
+    units = _read_units(text)
+    accepted = pa.array([unit] if unit == PERCENT else [unit, ""])
+    return pc.and_not(units.is_valid(), pc.is_in(units, value_set=accepted))
+
+
+def _read_units(text: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return each cell's symbol or "". Zero is the same in every unit, and is null like a word."""
+    (units,) = pc.extract_regex(text, f"(?P<unit>{ANY_UNIT})").flatten()
+    for code, symbol in _CODES.items():
+        units = pc.replace_substring(units, code, symbol)
+    return pc.if_else(pc.match_substring_regex(text, "[1-9]"), units.fill_null(""), None)

@@ -24,8 +24,7 @@ from sluice_components.table.file import (
     iter_lines,
     open_content,
 )
-from sluice_components.table.layout import BLANKS, Layout
-from sluice_components.table.quoted_lines import refuse_quoted_lines
+from sluice_components.table.layout import BLANKS, Layout, refuse_quoted_lines
 from sluice_components.table.totals import StreamWithoutTotals
 
 _BLOCK_BYTES: Final = 2**24

@@ -10,7 +10,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 from sluice_package.portable.time_text import NAMED_ZONE
 
-from sluice_components.table.clocks import split_zones
+from sluice_components.table.times import split_zones
 
 _OFFSET: Final = (
     r":[0-9.,]+ ?(?:[AP]M ?)?(?:UTC|GMT)?"

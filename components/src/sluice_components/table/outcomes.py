@@ -18,10 +18,9 @@ from sluice_components.table.cells import (
     strip_notation,
     to_plain_numbers,
 )
-from sluice_components.table.convert import SettledFormat
+from sluice_components.table.convert import PERCENT, SettledFormat, find_other_units
 from sluice_components.table.format import NumberStyle, TableFormat
 from sluice_components.table.settle import ColumnEvidence, collect_evidence
-from sluice_components.table.units import PERCENT, find_other_units
 
 _GROUPED: Final = r"^[-+]?[1-9][0-9]{0,2}(?:[.,][0-9]{3})+(?:[.,][0-9]*)?$"
 _OPEN_POINT: Final = r"^[-+]?[1-9][0-9]{0,2}\.[0-9]{3}$"

@@ -1,28 +1,30 @@
 """Read the columns of a Parquet file, after checking their uncompressed size."""
 
+import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from importlib import import_module
 from typing import Any, Final
 
 import numpy as np
+import pandas as pd
 import pyarrow as pa
 import pyarrow.compute as pc
 import pyarrow.parquet as pq
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import simplify_type
-from sluice_components.table.declared import CATEGORY, INVALID_TEXT, declare_field, find_declared
+from sluice_components.table.declared import (
+    CATEGORY,
+    INVALID_TEXT,
+    declare_field,
+    find_declared,
+    simplify_type,
+    to_text,
+)
 from sluice_components.table.file import TableFile
 from sluice_components.table.lake_file import LakeFile
-from sluice_components.table.nested import convert_leaves, has_leaf
-from sluice_components.table.pandas_types import (
-    find_range_index,
-    format_pandas_type,
-    is_interval,
-    is_pandas_type,
-    read_storage,
-)
+from sluice_components.table.times import format_durations
 
 _CELL_BYTES: Final = 8
 _BUFFER_BYTES: Final = 2**20
@@ -32,6 +34,9 @@ _LARGEST_BATCH: Final = 2**26
 _TEXTS: Final = (pa.string(), pa.large_string(), pa.string_view())
 _INT96_UNIT: Final = "us"
 """The unit for Spark's timestamps. Arrow's default, nanoseconds, wraps around after 2262."""
+
+IsWanted = Callable[[pa.DataType], bool]
+Convert = Callable[[pa.ChunkedArray], pa.ChunkedArray]
 
 
 def read_header(file: TableFile) -> tuple[tuple[str, ...], frozenset[str]]:
@@ -126,7 +131,7 @@ def _match_invalid_text(parts: list[pa.Table]) -> list[pa.Table]:
 
 def _find_index(reader: pq.ParquetFile) -> dict[str, range]:
     schema = reader.schema_arrow
-    return find_range_index(schema, reader.metadata.num_rows) if schema.names else {}
+    return _find_range_index(schema, reader.metadata.num_rows) if schema.names else {}
 
 
 def _add_index(table: pa.Table, index: dict[str, range], start: int) -> pa.Table:
@@ -185,7 +190,7 @@ def _iter_leaves(fields: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
             yield from _iter_leaves(field.type, f"{name}.")
             continue
         yield name, name
-        for bound in field.type.storage_type if is_interval(field.type) else ():
+        for bound in field.type.storage_type if _is_interval(field.type) else ():
             yield f"{name}.{bound.name}", name
 
 
@@ -212,19 +217,19 @@ def _flatten(table: pa.Table) -> Iterator[tuple[pa.Field, pa.ChunkedArray]]:
         table = table.flatten()
     for field, column in zip(table.schema, table.columns, strict=True):
         yield field, column
-        if is_interval(field.type):
-            yield from _flatten(pa.table({field.name: read_storage(column)}))
+        if _is_interval(field.type):
+            yield from _flatten(pa.table({field.name: _read_storage(column)}))
 
 
 def _decode(field: pa.Field, column: pa.ChunkedArray) -> tuple[pa.Field, pa.ChunkedArray]:
     """Format the types of pandas, and replace invalid text, which Arrow reads unchecked."""
-    if has_leaf(column.type, _is_text):
+    if _has_leaf(column.type, _is_text):
         try:
             column.validate(full=True)
         except pa.ArrowInvalid:
             column = convert_leaves(column, _is_text, _replace_invalid)
             field = declare_field(field.name, column.type, INVALID_TEXT)
-    column = convert_leaves(column, is_pandas_type, format_pandas_type)
+    column = convert_leaves(column, _is_pandas_type, _format_pandas_type)
     return field.with_type(column.type), column
 
 
@@ -291,7 +296,109 @@ def _iter_dictionaries(reader: Any, group: int, place: int, rows: int) -> Iterat
         for batch in reader.iter_batches(rows, [group], [place], use_threads=False):
             cells = batch.column(0)
             while pa.types.is_nested(cells.type):
-                cells = cells.field(0) if pa.types.is_struct(cells.type) else cells.values
+                cells = cells.field(0) if pa.types.is_struct(cells.type) else cells.values  # noqa: PD011 - Arrow
             if not pa.types.is_dictionary(cells.type):
                 return
             yield cells
+
+
+# pandas registers its types with Arrow on first use. Until then, a period is read as an integer.
+import_module("pandas.core.arrays.arrow.extension_types")
+
+_PERIOD, _INTERVAL = "pandas.period", "pandas.interval"
+_BRACKETS: Final = {"left": "[)", "right": "(]", "both": "[]", "neither": "()"}
+_RENAMED: Final = {"A": "Y", "H": "h", "T": "min", "S": "s", "L": "ms", "U": "us", "N": "ns"}
+"""The frequencies that pandas 2.2 renamed. Older files have the old names."""
+
+
+def is_unnamed_index(name: str) -> bool:
+    """Return whether pandas gave a column this name because it is an index without one."""
+    return re.fullmatch(r"__index_level_[0-9]+__", name) is not None
+
+
+def _find_range_index(schema: pa.Schema, rows: int) -> dict[str, range]:
+    """Return the named index of evenly spaced integers, which pandas stores only as metadata.
+
+    As in pandas, it is ignored if its length is not that of the file.
+    """
+    with suppress(ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        (index,) = schema.pandas_metadata["index_columns"]
+        name, values = index["name"], range(index["start"], index["stop"], index["step"])
+        pa.array([values.start, values.stop], pa.int64())  # rejects other sizes
+        if isinstance(name, str) and name not in schema.names and len(values) == rows:
+            return {name: values}
+    return {}
+
+
+def _is_pandas_type(kind: pa.DataType) -> bool:
+    """Return whether the type is a period or an interval."""
+    return getattr(kind, "extension_name", "") in {_PERIOD, _INTERVAL}
+
+
+def _is_interval(kind: pa.DataType) -> bool:
+    """Return whether the type is an interval, whose storage has the fields `left` and `right`."""
+    return getattr(kind, "extension_name", "") == _INTERVAL
+
+
+def _read_storage(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Return the integers of periods, or the structs of intervals."""
+    return pa.chunked_array([chunk.storage for chunk in column.chunks], column.type.storage_type)
+
+
+def _format_pandas_type(column: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Format periods and intervals as in a CSV file, such as `2024Q1` and `(0, 10]`."""
+    stored = _read_storage(column)
+    if not _is_interval(column.type):
+        distinct = stored.drop_null().unique()
+        texts = pa.array(_format_periods(distinct.to_pylist(), column.type.freq), pa.string())
+        return pc.take(texts, pc.index_in(stored, value_set=distinct))
+    left, right = (
+        format_durations(bound) if pa.types.is_duration(bound.type) else to_text(bound)
+        for bound in stored.flatten()
+    )
+    start, end = tuple(_BRACKETS[column.type.closed])
+    return pc.binary_join_element_wise(start, left, ", ", right, end, "")
+
+
+def _format_periods(ordinals: list[int], frequency: str) -> list[str]:
+    current = re.sub(r"^[0-9]*([A-Z])\b", lambda old: _RENAMED.get(old[1], old[1]), frequency)
+    try:
+        return [str(pd.Period(ordinal=ordinal, freq=current)) for ordinal in ordinals]
+    except (ValueError, OverflowError):
+        return [f"period {ordinal} of {frequency}" for ordinal in ordinals]
+
+
+def _has_leaf(kind: pa.DataType, is_wanted: IsWanted) -> bool:
+    """Return whether a type is a wanted one, or contains one at any depth."""
+    if not pa.types.is_nested(kind):
+        return is_wanted(kind)
+    return any(_has_leaf(kind.field(place).type, is_wanted) for place in range(kind.num_fields))
+
+
+def convert_leaves(
+    column: pa.ChunkedArray, is_wanted: IsWanted, convert: Convert
+) -> pa.ChunkedArray:
+    """Convert the values of the wanted types at any depth, and keep the structure around them."""
+    kind = column.type
+    if not _has_leaf(kind, is_wanted):
+        return column
+    if not pa.types.is_nested(kind):
+        return convert(column)
+
+    def descend(inner: pa.Array) -> pa.Array:
+        return convert_leaves(pa.chunked_array([inner]), is_wanted, convert).combine_chunks()
+
+    return pa.chunked_array([_rebuild(column.combine_chunks(), descend)])
+
+
+def _rebuild(cells: pa.Array, descend: Callable[[pa.Array], pa.Array]) -> pa.Array:
+    kind, mask = cells.type, cells.is_null()
+    if pa.types.is_struct(kind):
+        names = [field.name for field in kind]
+        return pa.StructArray.from_arrays(list(map(descend, cells.flatten())), names, mask=mask)
+    lists = cells.cast(pa.list_(kind.field(0))) if pa.types.is_map(kind) else cells
+    ends = np.cumsum(pc.list_value_length(lists).fill_null(0).to_numpy())
+    offsets, items = pa.array(np.append(0, ends), pa.int32()), descend(lists.flatten())
+    if pa.types.is_map(kind):
+        return pa.MapArray.from_arrays(offsets, *items.flatten(), mask=mask)
+    return pa.ListArray.from_arrays(offsets, items, mask=mask)

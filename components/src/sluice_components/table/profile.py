@@ -21,7 +21,6 @@ from sluice_package.schema import ColumnType
 from typing_extensions import override
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import has_text, to_text
 from sluice_components.table.cells import (
     EXACT_FLOAT,
     DateEvidence,
@@ -32,7 +31,14 @@ from sluice_components.table.cells import (
     to_moments,
     to_plain_numbers,
 )
-from sluice_components.table.declared import INVALID_TEXT, TEXT, find_declared, to_input
+from sluice_components.table.declared import (
+    INVALID_TEXT,
+    TEXT,
+    find_declared,
+    has_text,
+    to_input,
+    to_text,
+)
 from sluice_components.table.file import TableFile, find_type
 from sluice_components.table.format import MISSING_WORDS, FileType, NumberStyle, TableFormat
 from sluice_components.table.layout import find_layout

@@ -11,7 +11,6 @@ import pyarrow as pa
 from numpy.typing import NDArray
 
 from sluice_components.errors import SourceError
-from sluice_components.table.arrow_types import simplify_type, to_text
 from sluice_components.table.cells import clean_text
 from sluice_components.table.declared import (
     INVALID_TEXT,
@@ -19,17 +18,28 @@ from sluice_components.table.declared import (
     declare_field,
     find_declared,
     read_input,
+    simplify_type,
+    to_text,
 )
 from sluice_components.table.delimited import iter_delimited, read_delimited
 from sluice_components.table.duplicates import refuse_duplicate
 from sluice_components.table.file import TableFile, find_type
 from sluice_components.table.format import FileType, TableFormat
 from sluice_components.table.lake_file import number_rows
-from sluice_components.table.layout import Layout, find_layout, respell_header
-from sluice_components.table.pandas_types import is_unnamed_index
-from sluice_components.table.parquet import count_rows, iter_parquet, read_header, read_parquet
+from sluice_components.table.layout import (
+    Layout,
+    find_layout,
+    require_separate_fields,
+    respell_header,
+)
+from sluice_components.table.parquet import (
+    count_rows,
+    is_unnamed_index,
+    iter_parquet,
+    read_header,
+    read_parquet,
+)
 from sluice_components.table.partition import FolderFile, add_partition, find_partition, find_stored
-from sluice_components.table.quoted_lines import require_separate_fields
 from sluice_components.table.records import read_avro, read_json
 from sluice_components.table.workbook import read_workbook
 

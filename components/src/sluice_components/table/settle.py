@@ -14,9 +14,8 @@ import pyarrow.compute as pc
 from sluice_package.schema import ColumnType
 
 from sluice_components.table.cells import DateEvidence, NumberEvidence, clean_text
-from sluice_components.table.convert import SettledFormat
+from sluice_components.table.convert import ANY_UNIT, SettledFormat, choose_unit, count_units
 from sluice_components.table.format import NumberStyle, TableFormat
-from sluice_components.table.units import ANY_UNIT, choose_unit, count_units
 
 
 @dataclass(slots=True)

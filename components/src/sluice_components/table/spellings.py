@@ -15,11 +15,10 @@ from sluice_package.portable.number_text import SYMBOLS, parse_number
 from sluice_package.portable.spelling import Spelling
 from sluice_package.schema import ColumnType
 
-from sluice_components.table.arrow_types import simplify_type
-from sluice_components.table.convert import SettledFormat
+from sluice_components.table.convert import SettledFormat, find_other_units
+from sluice_components.table.declared import simplify_type
 from sluice_components.table.format import TableFormat
 from sluice_components.table.settle import count_evidence
-from sluice_components.table.units import find_other_units
 
 Facts: TypeAlias = dict[str, set[str]]
 """The facts about each column."""

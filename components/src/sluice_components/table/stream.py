@@ -8,8 +8,7 @@ from typing import Any, Final
 import pyarrow as pa
 from sluice_package.portable.fields import match_names
 
-from sluice_components.table.arrow_types import simplify_type
-from sluice_components.table.declared import declare_field, find_declared
+from sluice_components.table.declared import declare_field, find_declared, simplify_type
 from sluice_components.table.delimited import iter_delimited
 from sluice_components.table.duplicates import refuse_duplicate, remove_marks, show_marks
 from sluice_components.table.fields import FieldCollector

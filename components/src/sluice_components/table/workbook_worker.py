@@ -1,4 +1,4 @@
-"""The script that runs calamine for `workbook_process.py`, with limited memory and CPU time.
+"""The script that runs calamine for `workbook.py`, with limited memory and CPU time.
 
 It receives the limits and the workbook, and replies with the sheet names. It then receives a sheet
 name and a row limit at a time, and replies with the rows. Messages are pickles on standard input

@@ -35,8 +35,7 @@ from sluice_components.reviewed_rows import drop_reviewed
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.columns import plan_columns
 from sluice_components.train.estimator import build_estimator, match_class_weights
-from sluice_components.train.feature_selection import select_features
-from sluice_components.train.feature_use import Examples
+from sluice_components.train.feature_selection import Examples, select_features
 from sluice_components.train.own_function import add_columns, build_own_step, import_shipped
 from sluice_components.train.own_training import Recipe, fit_own
 from sluice_components.train.prediction_interval import calibrate, choose_calibration_rows

@@ -30,7 +30,6 @@ from sluice_components.project.features import Features
 from sluice_components.project.metrics import Metric, RegressionMetric
 from sluice_components.step_failure import report_permanent_failure
 from sluice_components.train.stage import drop_features, part_rows, train_plain
-from sluice_components.tune.division import Share
 from sluice_components.tune.findings import (
     Findings,
     Result,
@@ -38,7 +37,7 @@ from sluice_components.tune.findings import (
     read_findings,
     write_findings,
 )
-from sluice_components.tune.grid import count_grid, list_grid
+from sluice_components.tune.grid import Share, count_grid, list_grid
 from sluice_components.tune.proposals import Listed, Proposals, build_proposals
 from sluice_components.tune.search_run import Budget, SearchRun, open_memory
 from sluice_components.tune.trial import Trials

@@ -7,7 +7,7 @@ candidate or stable can therefore take all traffic at any time.
 from collections.abc import Iterable
 from math import ceil
 
-from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.serving import Autoscaling
 from sluice_kube.interface import Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, Object, name_of
 

@@ -12,7 +12,7 @@ import httpx
 from sluice_core.types import REGISTRY_PREFIX, DesiredTraffic, Revision
 from sluice_kube.errors import SluiceError
 
-from sluice_operator.backend.errors import ModelUnknownError, StorageUnknownError
+from sluice_operator.backend.interface import ModelUnknownError, StorageUnknownError
 from sluice_operator.registry.interface import RegistryError, RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_operator.registry.uri import RegisteredModel, parse_alias, parse_version, to_seldon_uri

@@ -22,17 +22,17 @@ from sluice_kube.errors import (
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.resources import DEPLOYMENT_LABEL, Kind, Object, name_of
 
-from sluice_operator.backend.errors import NameTakenError
+from sluice_operator.backend.interface import NameTakenError
 from sluice_operator.backend.objects import (
     UNUSED_ANNOTATION,
     DesiredObject,
+    Removal,
     is_ours,
     is_terminating,
     new_object,
     patched_object,
 )
 from sluice_operator.backend.observed import Objects
-from sluice_operator.backend.removal import Removal
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache
 

@@ -3,14 +3,19 @@
 Others also write to these objects: they add finalizers and defaults and normalize values. Fields
 that Sluice does not own are preserved. Fields that it owns are set or removed to match the desired
 object.
+
+It is marked first and deleted shortly afterwards. This lets in-flight requests finish, and an
+operator that lost the lease in between finds that the object has changed.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from decimal import Decimal, InvalidOperation
 from types import MappingProxyType
 from typing import Any
 
+from sluice_base.times import parse_timestamp
 from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_kube.interface import Plain
 from sluice_kube.resources import DEPLOYMENT_LABEL, EPOCH_ANNOTATION, MANAGED_BY, Kind, Object
@@ -37,6 +42,9 @@ _SUFFIXES: Mapping[str, Decimal] = MappingProxyType(
     | {f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGT", start=1)}
     | {"m": Decimal("0.001")}
 )
+
+DRAIN_TIME = timedelta(seconds=5)
+"""The delay between the removal of a revision's last route and its deletion."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -230,3 +238,22 @@ def _has_metadata(before: Mapping[str, Any], after: Mapping[str, Any]) -> bool:
         (before.get(key) or empty) == (after.get(key) or empty)
         for key in ("labels", "annotations", "ownerReferences")
     )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Removal:
+    """An unused object: deleted now if `marked` is set, and marked otherwise."""
+
+    kind: Kind
+    body: Object
+    marked: bool
+    finalizer: str = ""
+    """The finalizer to remove if the object is already being deleted."""
+
+
+def plan_removal(kind: Kind, body: Object, now: datetime) -> Removal | None:
+    """Return the next step for an unused object, or None while it drains."""
+    since = parse_timestamp(annotation(body, UNUSED_ANNOTATION))
+    if since is None or since > now:  # or the clock was set back
+        return Removal(kind=kind, body=body, marked=False)
+    return Removal(kind=kind, body=body, marked=True) if now - since >= DRAIN_TIME else None

@@ -19,7 +19,12 @@ from sluice_core.types import Revision
 from sluice_kube.resources import Object
 
 from sluice_operator.controller.approved_settings import ApprovedSettings, apply_settings
-from sluice_operator.controller.assessor import Assessor, drop_repeats
+from sluice_operator.controller.assessor import (
+    Assessor,
+    assess_trade_off,
+    drop_repeats,
+    track_trade_off,
+)
 from sluice_operator.controller.clearance_status import (
     build_approved_condition,
     build_governance_status,
@@ -32,7 +37,6 @@ from sluice_operator.controller.clearance_status import (
 )
 from sluice_operator.controller.governance_objects import GovernanceObjects, parse_approval
 from sluice_operator.controller.rebinding import rebind, start_rebinding
-from sluice_operator.controller.trade_off_approvals import assess_trade_off, track_trade_off
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.conditions import Condition

@@ -13,7 +13,7 @@ from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.backend.seldon.istio import VirtualServiceRoutes
 from sluice_operator.backend.seldon.version import V1, V2, SeldonVersion
 from sluice_operator.controller.settings import Settings
-from sluice_operator.evidence.prometheus.metric_names import (
+from sluice_operator.evidence.prometheus.queries import (
     RUNTIME,
     SELDON_V1,
     SELDON_V2,

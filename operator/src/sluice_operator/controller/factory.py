@@ -34,7 +34,6 @@ from sluice_operator.backend.model_uri import ModelUriResolver, Resolve
 from sluice_operator.backend.seldon.engine import RouterReport, SeldonClients, SeldonEngine
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken, build_target
 from sluice_operator.controller.backend_move import BackendPair, find_running, needs_relay
-from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.engines import ENGINES
 from sluice_operator.controller.ledger_login import open_with_secret
 from sluice_operator.controller.log_engine import LogEngines
@@ -44,19 +43,19 @@ from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.quota import FAILED_CREATE, QuotaAwareEngine, QuotaRefusals
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import NAMESPACE, NO_LABEL, Settings, settings_of
-from sluice_operator.controller.verdict.cluster import build_endpoint
-from sluice_operator.evidence.backtests import read_backtest
+from sluice_operator.controller.timing import SteadyClock
+from sluice_operator.controller.verdict.endpoint import build_endpoint
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
-from sluice_operator.evidence.comparison import UnknownInterface, compare_models
+from sluice_operator.evidence.comparison import UnknownInterface, compare_models, read_backtest
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import (
-    RUNTIME,
-    MetricNames,
+from sluice_operator.evidence.prometheus.queries import RUNTIME, MetricNames
+from sluice_operator.evidence.prometheus.server_facts import (
+    PackageAwareEngine,
+    read_cause,
+    read_digests,
 )
-from sluice_operator.evidence.prometheus.packages import PackageAwareEngine, read_digests
-from sluice_operator.evidence.prometheus.relays import read_cause
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.evidence.prometheus.users import PrometheusUserCounters
 from sluice_operator.kube.cache import ObjectCache

@@ -1,27 +1,35 @@
-"""Estimates the time until the promotion, and finds data that has stopped. No rule reads this."""
+"""Describes the progress of gates, and estimates the time to promotion. No rule reads this."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import cached_property
-from math import ceil
+from math import ceil, exp, log
 from typing import Final
 
 from sluice_base.times import format_timestamp
 from sluice_core.api.holds import MAX_HOLD_TEXT, Hold, HoldKind
-from sluice_core.api.metric import BURST_METRICS
+from sluice_core.api.metric import BURST_METRICS, METRICS, RATIO_BY_CONSTANT
 from sluice_core.api.status import GateArrivals
-from sluice_core.api.v1alpha1 import AnalysisStep, OnInconclusive, Spec
+from sluice_core.api.v1alpha1 import AnalysisStep, Comparison, Gate, Metric, OnInconclusive, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import Verdict
 from sluice_judge.gates import has_constant_limit
+from sluice_judge.label import describe_mismatch
+from sluice_judge.pair_evidence import Concern
+from sluice_judge.pairs.assessment import assess, estimate_more_samples
+from sluice_judge.pairs.findings import list_pair_figures
 from sluice_judge.sample_need import estimate_burst_samples, estimate_safe_samples
 from sluice_kube.interface import Plain
 
-from sluice_operator.controller.arrivals import add_arrivals, find_rate, has_stopped
-from sluice_operator.rollout.gates import find_time_limit, find_unproven
-from sluice_operator.rollout.status import Status
+from sluice_operator.rollout.batches import find_gates_without_requests
+from sluice_operator.rollout.concerns import find_excused_gates, find_open_gates, get_concern
+from sluice_operator.rollout.gates import find_awaited_gates, find_time_limit, find_unproven
+from sluice_operator.rollout.reviews import find_requesting_gate
+from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.step_conditions import get_step
-from sluice_operator.rollout.users import counts_users_once
+from sluice_operator.rollout.users import counts_users_once, is_dominated
 
 _DAY_SECONDS: Final = 86_400
 _MAX_SECONDS: Final = 3650 * _DAY_SECONDS
@@ -34,6 +42,17 @@ _PASSING: Final = frozenset({HoldKind.ANALYSIS, HoldKind.PAUSE_STEP, HoldKind.RO
 """The holds that time or samples end."""
 _COUNTING: Final = frozenset({None, "Users", "Bursts"})
 """The values of `wait.code` with which a gate only needs more of its own samples."""
+
+MIN_SILENCE: Final = timedelta(seconds=90)
+_USUAL_GAPS: Final = 3
+"""Data has stopped after this many times the longest recent gap."""
+_MAX_FIRST_GAP_SECONDS: Final = 86_400
+"""The wait for the first sample includes the delay of labels, which later ones do not repeat."""
+_GAP_DECAY: Final = 0.1
+"""By how much the longest gap shrinks per second of data. A weekend is remembered for a week."""
+_MIN_HORIZON_SECONDS: Final = 30.0
+_RECENT_PART: Final = 0.25
+"""The rate mostly reflects this part of the time since the samples began."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -249,3 +268,142 @@ class Forecaster:
         is_steady = (self.now - arrivals.first_at).total_seconds() >= arrivals.longest_gap / 2
         has_segments = bool(self.status.gates[name].evidence.segments)
         return seconds, missing is not None and is_steady and not has_segments
+
+
+def add_arrivals(
+    before: GateArrivals | None, samples: int, share: int, now: datetime
+) -> GateArrivals:
+    """Return the measurement after a period in which the candidate had `share` percent."""
+    if before is None or before.last_at is None or not share or now < before.last_at:
+        kept = before or GateArrivals()
+        return kept.model_copy(update={"samples": samples, "last_at": now})
+    if samples <= before.samples or now == before.last_at:  # corrections can remove samples
+        return before.model_copy(update={"samples": min(samples, before.samples)})
+    gap = (now - before.last_at).total_seconds()
+    if before.first_at is None:
+        first_gap = round(min(gap, _MAX_FIRST_GAP_SECONDS))
+        return GateArrivals(samples=samples, first_at=now, last_at=now, longest_gap=first_gap)
+    horizon = max(_MIN_HORIZON_SECONDS, _RECENT_PART * (now - before.first_at).total_seconds())
+    earlier = before.window * exp(-gap / horizon)
+    count = before.rate * earlier + (samples - before.samples) * 100 / share
+    return GateArrivals(
+        samples=samples,
+        first_at=before.first_at,
+        last_at=now,
+        rate=float(f"{count / (earlier + gap):.4g}"),
+        window=round(earlier + gap, 3),
+        longest_gap=round(max(gap, before.longest_gap - _GAP_DECAY * gap), 3),
+    )
+
+
+def find_rate(arrivals: GateArrivals, now: datetime) -> float:
+    """Return the samples per second under all traffic. An unusual silence lowers the rate."""
+    if not (arrivals.last_at and arrivals.window):
+        return 0.0
+    silence = (now - arrivals.last_at).total_seconds()
+    overdue = max(silence - min(arrivals.longest_gap, arrivals.window), 0)
+    return arrivals.rate * arrivals.window / (arrivals.window + overdue)
+
+
+def has_stopped(arrivals: GateArrivals, silence: timedelta, least_gap: float = 0) -> bool:
+    """Return whether a silence is much longer than the usual time between samples."""
+    usual = timedelta(seconds=max(arrivals.longest_gap, least_gap))
+    return silence > max(MIN_SILENCE, _USUAL_GAPS * usual)
+
+
+def measurement_to_dict(gate: Gate, state: GateState) -> Plain:
+    """Return how to read a gate's estimate, and the rate of bad events of each revision."""
+    arms = {"stableRate": state.evidence.stable, "candidateRate": state.evidence.candidate}
+    rates = {key: round(arm.bad / arm.total, 6) for key, arm in arms.items() if arm.total}
+    shown: Plain = {
+        "scale": _find_scale(gate, state),
+        **(rates if METRICS[gate.metric].axis else {}),
+    }
+    if get_concern(gate, state) is Concern.FLAGS_MOVED:
+        figures = list_pair_figures(state.test, state.evidence)[:2]
+        shown["tradeOff"] = ", ".join(
+            f"{one.name} from {one.stable:.1%} to {one.candidate:.1%}" for one in figures
+        )
+    if (review := state.evidence.review).basis:
+        basis = "Agreement" if review.is_label_free else "Reviews"
+        shown["review"] = _review_to_dict(state) | {"basis": basis}
+    return shown
+
+
+def _review_to_dict(state: GateState) -> Plain:
+    review = state.evidence.review
+    return {"rows": review.rows.value, "labels": review.labels, "skipped": review.skipped}
+
+
+def _add_reviews(spec: Spec, status: Status, gates: list[Plain]) -> list[Plain]:
+    more: Plain = {name: {"basis": "Similarity"} for name in find_excused_gates(spec, status)}
+    if name := find_requesting_gate(spec, status):
+        state = status.gates[name]
+        more[name] = _review_to_dict(state) | {"remaining": state.evidence.review.remaining}
+    return [
+        one | {"review": one.get("review", {}) | more[one["name"]]} if one["name"] in more else one
+        for one in gates
+    ]
+
+
+def _find_scale(gate: Gate, state: GateState) -> str:
+    if gate.metric is Metric.REJECTION_RATE:
+        return "Difference"
+    if gate.comparison is Comparison.RELATIVE or gate.metric in RATIO_BY_CONSTANT:
+        return "Ratio"
+    if gate.comparison is Comparison.ABSOLUTE:
+        return "Value"
+    return "Difference" if state.test.in_target_unit else METRICS[gate.metric].scale
+
+
+def add_waits(spec: Spec, status: Status, gates: list[Plain], now: datetime) -> list[Plain]:
+    """Add the field `wait` to the status of each gate that the current step waits for."""
+    gates = _add_reviews(spec, status, gates)
+    is_in_step = status.phase in {Phase.SHADOWING, Phase.PROGRESSING}
+    awaited = find_awaited_gates(spec, status) if is_in_step else ()
+    if not awaited or not status.gates.keys() >= set(awaited):
+        return gates
+    names = status.gates.keys() & find_open_gates(spec, status)
+    waits = {name: _wait_to_dict(spec, status, name) for name in names}
+    for name in names.intersection(find_gates_without_requests(spec, status, now)):
+        waits[name]["code"] = "NoRequests"
+    return [one | {"wait": waits[one["name"]]} if one["name"] in waits else one for one in gates]
+
+
+def _wait_to_dict(spec: Spec, status: Status, name: str) -> Plain:
+    state, plan = status.gates[name], spec.strategy.plan
+    test, evidence, analysis = state.test, state.evidence, plan[status.step].analysis
+    assert analysis is not None
+    wait: Plain = {
+        "samples": evidence.safe_samples,
+        "minSamples": test.min_samples,
+        "timeoutSeconds": round(find_time_limit(spec, analysis).total_seconds()),
+    }
+    if code := _find_need(state):
+        wait["code"] = code
+    found = assess(test, evidence)
+    if found.more_days:
+        return wait | {"days": found.more_days}
+    # Once the overall test has its proof, the gate waits for a segment or for `minSamples`.
+    is_proven = evidence.e_safe * test.alpha_safe >= 1
+    if found.more_labels and not (found.more_groups or code or is_proven):
+        wait["neededSamples"] = evidence.safe_samples + estimate_more_samples(test, evidence)
+    keeps_evidence = evidence.paired or counts_users_once(state)
+    began_earlier = keeps_evidence and any(one.analysis or one.pause for one in plan[: status.step])
+    if not (began_earlier or test.maturity):  # or else the time in this step gives no rate
+        wait["progress"] = round(min(log(max(evidence.e_safe, 1)) / -log(test.alpha_safe), 1.0), 2)
+    return wait
+
+
+def _find_need(state: GateState) -> str:
+    past = state.backtest
+    is_safe = state.evidence.verdict is Verdict.SAFE and not state.suspects_harm
+    needs = {
+        "LabelMismatch": describe_mismatch(state.test, state.evidence),
+        "DominantUser": is_dominated(state),
+        "LivePairs": past and past.is_safe and past.matches_live is None,
+        "OtherGates": is_safe and state.evidence.review.basis,
+        "Bursts": is_safe,
+        "Users": counts_users_once(state) or state.by_user,
+    }
+    return next((code for code, holds in needs.items() if holds), "")

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from functools import cached_property, partial
 from operator import itemgetter
 
-from sluice_core.api.default_gates import SLO
+from sluice_core.api.defaults import SLO
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.server import ServerGoal, ServerObjective, ServerResponse
 from sluice_core.api.v1alpha1 import Comparison, Metric, Spec, StrategyType
@@ -28,8 +28,8 @@ from sluice_ledger.ticks import TICK_SECONDS
 
 from sluice_operator.controller.log_status import COMPLETE, NOT_DEPLOYED, RECEIVING, is_recommended
 from sluice_operator.controller.restore import parse_status
-from sluice_operator.evidence.class_coverage import ClassCoverage
 from sluice_operator.evidence.comparison import compare_models
+from sluice_operator.evidence.label_checks import ClassCoverage
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.split_balance import SplitBalance
 from sluice_operator.rollout.gates import find_enforced_gates

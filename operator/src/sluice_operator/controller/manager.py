@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import Protocol
 
 from sluice_core.controller.health import HealthServer, MetricsServer
-from sluice_core.controller.leader_only_client import LeaderOnlyClient
+from sluice_core.controller.leader_election import LeaderOnlyClient
 from sluice_core.telemetry.export import export_metrics
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ClusterError
@@ -20,11 +20,10 @@ from sluice_kube.resources import Kind
 
 from sluice_operator.controller.audit.sender import OpenLedger
 from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
-from sluice_operator.controller.event_handler import EventHandler
+from sluice_operator.controller.event_handler import EventHandler, Relister
 from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.gateway.gateways import Gateways
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.monitor_states import MonitorWatch
 from sluice_operator.controller.namesakes import Namesakes
@@ -33,11 +32,11 @@ from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.reconciler import Dependencies, Reconciler, is_active
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.recording import RecordingSync
-from sluice_operator.controller.relist import Relister
 from sluice_operator.controller.retention import RetentionCache
 from sluice_operator.controller.server_watch import ServerWatch
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.stage_signer import StageSigner
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.tracing import export_traces
 from sluice_operator.controller.watch import WATCHED_KINDS, watch
 from sluice_operator.controller.workers import Workers

@@ -8,7 +8,7 @@ from itertools import islice
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.core import GaugeMetricFamily
 from prometheus_client.registry import Collector
-from sluice_core.api.stream import STREAM_LAGGING
+from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.controller.health import MOST_DEPLOYMENTS
 from sluice_core.message import get_code
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase, show_log_outcome

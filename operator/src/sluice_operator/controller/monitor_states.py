@@ -16,7 +16,7 @@ from sluice_operator.rollout.conditions import Condition
 
 if TYPE_CHECKING:
     from sluice_kube.client import KubernetesClient
-    from sluice_kube.table import Row
+    from sluice_kube.interface import Row
 
 MONITOR_OK = "MonitorOk"
 WATCH_SECONDS = 600

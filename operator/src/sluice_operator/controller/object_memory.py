@@ -3,9 +3,12 @@
 Each write is conditional on the version that was read, so an operator that has lost the lease gets
 a conflict and changes no traffic. The only exception is a rollback, which proceeds even if the API
 server rejects the status write.
+
+The engine compares each object with its desired state, so it cannot distinguish an external edit
+from its own next step. Comparing with the objects after the last pass can.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 
@@ -14,7 +17,7 @@ from sluice_core.controller.metadata import generation
 from sluice_core.governance.settings import get_settings_status
 from sluice_core.phase import Phase
 from sluice_core.types import DesiredTraffic, GateQuery, ServingStatus
-from sluice_kube.errors import ClusterError, ConflictError, NotFoundError
+from sluice_kube.errors import ClusterError, ConflictError, NotFoundError, SluiceError
 from sluice_kube.interface import KubernetesApi, Plain
 from sluice_kube.resources import (
     AUTOSCALER,
@@ -31,16 +34,16 @@ from sluice_kube.resources import (
 )
 from typing_extensions import override
 
-from sluice_operator.backend.kubernetes.relays import read_templates
+from sluice_operator.backend.kubernetes.render import read_templates
+from sluice_operator.backend.objects import is_terminating
 from sluice_operator.backend.seldon.server_capacity import read_sizes
-from sluice_operator.controller.correction import Specs, collect_specs
 from sluice_operator.controller.explainer import Explainer
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.reconcile_result import ReconcileResult
 from sluice_operator.controller.state import DeploymentState, PendingWrites, jitter, persistent_part
 from sluice_operator.controller.status import observed_weight, phase_shown
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS
 from sluice_operator.notifications.events import (
@@ -63,6 +66,9 @@ TRAFFIC_KINDS = (
     *SERVER_KINDS,
 )
 
+Specs = Mapping[tuple[Kind, str], Plain]
+"""The spec of each object, by kind and name."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EngineInputs:
@@ -81,7 +87,7 @@ class EngineInputs:
     @property
     def specs(self) -> Specs:
         """The spec of each object."""
-        return collect_specs(self.objects)
+        return _collect_specs(self.objects)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -295,3 +301,43 @@ def write_status(
     store.put(MODEL_DEPLOYMENT, written)
     state.known = dict(written.get("status") or {})
     return written
+
+
+def _collect_specs(owned: Mapping[Kind, tuple[Object, ...]]) -> Specs:
+    """Return the spec of each object that is not being deleted."""
+    return {
+        (kind, name_of(body)): body.get("spec") or body.get("data") or {}
+        for kind, bodies in owned.items()
+        for body in bodies
+        if not is_terminating(body)
+    }
+
+
+def find_corrections(
+    state: DeploymentState, found: Specs, now: Specs, refused: SluiceError | None
+) -> tuple[str, ...]:
+    """Describe the external edits reverted since the last pass, and store the current specs."""
+    edits = tuple(_format_corrections(state.written, found, now))
+    if not isinstance(refused, ConflictError):  # after a conflict, the copy is another writer's
+        state.written = now
+    return edits
+
+
+def _format_corrections(before: Specs, found: Specs, now: Specs) -> Iterator[str]:
+    for key, spec in before.items():
+        kind, name = key
+        if key not in now:
+            continue
+        if key not in found:
+            yield f"{kind.kind} {name} was deleted outside of Sluice and has been recreated"
+            continue
+        fields = sorted(
+            field
+            for field in spec.keys() | found[key].keys()
+            if found[key].get(field) != spec.get(field) == now[key].get(field)
+        )
+        if fields:
+            yield (
+                f"{kind.kind} {name} was changed outside of Sluice ({', '.join(fields)}) and has"
+                " been restored"
+            )

@@ -15,8 +15,7 @@ from sluice_kube.resources import SELDON_DEPLOYMENT, STATEFUL_SET, Object, name_
 
 from sluice_operator.backend.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.rollout.engine_failure import add_quota_refusal, find_quota_refusal
-from sluice_operator.rollout.interfaces import ServingEngine
+from sluice_operator.rollout.interfaces import ServingEngine, add_quota_refusal, find_quota_refusal
 
 FAILED_CREATE = "reason=FailedCreate"
 """Field selector of the events."""

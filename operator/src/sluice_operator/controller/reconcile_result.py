@@ -34,8 +34,8 @@ from sluice_operator.controller.status import StatusView
 from sluice_operator.controller.stored_messages import store_params
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.follow_up import OVERTURNED, RESTORED, UNFOLLOWED
+from sluice_operator.rollout.gates import compute_shares
 from sluice_operator.rollout.rules.actions import format_superseded
-from sluice_operator.rollout.sample_ratio import compute_shares
 from sluice_operator.rollout.status import Attempt, GateState, Status
 
 IGNORED = "ActionIgnored"

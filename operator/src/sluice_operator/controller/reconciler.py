@@ -34,15 +34,18 @@ from sluice_operator.backend.objects import is_model_server
 from sluice_operator.controller.audit.writer import AuditWriter
 from sluice_operator.controller.clearance import Clearances, Governed
 from sluice_operator.controller.clearance_status import restore_governance
-from sluice_operator.controller.correction import find_corrections
 from sluice_operator.controller.desired_spec import resolve_desired_spec, uses_templates
 from sluice_operator.controller.explainer import Explainer
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.label_sync import find_maturity
 from sluice_operator.controller.monitor_states import MonitorStates
 from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.controller.notifier import Notifier
-from sluice_operator.controller.object_memory import TRAFFIC_KINDS, ObjectMemory, write_status
+from sluice_operator.controller.object_memory import (
+    TRAFFIC_KINDS,
+    ObjectMemory,
+    find_corrections,
+    write_status,
+)
 from sluice_operator.controller.pending_actions import PendingActions, parse_action
 from sluice_operator.controller.reconcile_result import (
     ReconcileResult,
@@ -57,22 +60,21 @@ from sluice_operator.controller.restore import restore_registry, restore_state
 from sluice_operator.controller.server_limits import describe_exposure, describe_limits
 from sluice_operator.controller.sign_off import read_sign_off
 from sluice_operator.controller.state import DeploymentState, ExternalStatus, PendingWrites
-from sluice_operator.controller.urgent import UrgentPasses
-from sluice_operator.controller.workqueue import Key
+from sluice_operator.controller.timing import PollIntervals
+from sluice_operator.controller.workqueue import Key, UrgentPasses
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.notifications.outbox import restore_notifications
 from sluice_operator.registry.follow import await_tags, remember_pinned
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.registry.uri import parse_alias
-from sluice_operator.rollout.acceptance import list_trade_offs
 from sluice_operator.rollout.conditions import (
     Condition,
     build_correction_events,
     build_scaling_events,
 )
 from sluice_operator.rollout.decide import Decision
-from sluice_operator.rollout.engine_failure import build_engine_failure
-from sluice_operator.rollout.interfaces import Clients
+from sluice_operator.rollout.findings import list_trade_offs
+from sluice_operator.rollout.interfaces import Clients, build_engine_failure
 from sluice_operator.rollout.reconcile import (
     JUDGING_PHASES,
     DesiredState,
@@ -83,7 +85,7 @@ from sluice_operator.rollout.reconcile import (
 from sluice_operator.rollout.rules.clearance import find_permitted_traffic
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.timers import shift_times
-from sluice_operator.streams.clients import add_stream
+from sluice_operator.streams.combined import add_stream
 from sluice_operator.streams.watch import StreamWatch
 
 UNSETTLED_SECONDS = 3.0

@@ -6,18 +6,20 @@ from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from typing import Final
 
-from sluice_core.api.recording import INPUTS_RECORDED, Recording
+from sluice_core.api.serving import INPUTS_RECORDED, Recording
 from sluice_core.message import Message
 from sluice_core.text import format_count, format_message
+from sluice_ledger.archive_status import explain_loss
+from sluice_ledger.dropped import read_drops
 from sluice_ledger.interface import Ledger
+from sluice_ledger.queries import ArchiveQuery
 from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
 from sluice_ledger.retention import compute_needed_days
 
 from sluice_operator.backend.objects import parse_quantity
-from sluice_operator.controller.archive_condition import PREDICTIONS_ARCHIVED, describe_archive
 from sluice_operator.controller.audit.sender import OpenLedger
-from sluice_operator.controller.drop_condition import PREDICTIONS_RECORDED, describe_drops
 from sluice_operator.controller.label_sync import LABELS_ON_TIME, LabelSync
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.rollout.conditions import Condition
@@ -28,6 +30,12 @@ _IDLE_FACTOR = 3
 _MAX_BYTES = 2**62
 
 _log = logging.getLogger(__name__)
+
+PREDICTIONS_ARCHIVED: Final = "PredictionsArchived"
+_MAX_WAIT_SECONDS: Final = 3600
+
+PREDICTIONS_RECORDED: Final = "PredictionsRecorded"
+_RECENT: Final = timedelta(days=7)
 
 
 class RecordingSync:
@@ -123,7 +131,7 @@ class RecordingSync:
         ledger = self._ledgers[key[0]]
         for kind, check in (
             (LABELS_ON_TIME, partial(self._labels.sync, ledger, key, maturity)),
-            (PREDICTIONS_RECORDED, partial(describe_drops, ledger, key[1], datetime.now(UTC))),
+            (PREDICTIONS_RECORDED, partial(_describe_drops, ledger, key[1], datetime.now(UTC))),
             (PREDICTIONS_ARCHIVED, partial(describe_archive, ledger, key[1])),
         ):
             try:
@@ -210,3 +218,51 @@ def _to_policy(wanted: Recording) -> RecordingPolicy:
 def _report(reason: str, message: str, labels: int = 0) -> tuple[Condition, ...]:
     text, is_true = Message(reason, format_message(message), labels=labels), reason == "Recording"
     return (Condition(type=INPUTS_RECORDED, status=is_true, reason=reason, message=text),)
+
+
+def describe_archive(ledger: Ledger, deployment: str) -> tuple[Condition, ...]:
+    """Return the condition, if the ledger has an archive."""
+    found = ledger.query(ArchiveQuery(deployment=deployment))
+    if not (found.location or found.problem):
+        return ()
+    problem = found.problem
+    if not problem and found.waited_seconds > _MAX_WAIT_SECONDS:
+        problem = "the archive is over an hour behind; see the ledger's log"
+    parts = [
+        f"the archive is incomplete: {problem}"
+        if problem
+        else f"all predictions are archived in {found.location}"
+    ]
+    if found.sample_rate < 1:
+        parts.append(
+            f"counts of predictions, pairs and labels refer to a {100 * found.sample_rate:g}%"
+            f" sample ({found.sampled:,} of {found.archived + found.waiting:,} predictions)"
+        )
+    if found.lost:
+        parts.append(explain_loss(found.lost))
+    reason, text = (
+        "ArchiveUnavailable" if problem else "Archiving",
+        format_message("; ".join(parts)),
+    )
+    return (Condition(type=PREDICTIONS_ARCHIVED, status=not problem, reason=reason, message=text),)
+
+
+def _describe_drops(ledger: Ledger, deployment: str, now: datetime) -> tuple[Condition, ...]:
+    """Return the condition, if a model server has ever dropped a prediction."""
+    found = read_drops(ledger, deployment)
+    if not found.rows:
+        return ()
+    last = datetime.fromtimestamp(found.at, UTC)
+    text = (
+        f"model servers have dropped {format_count(found.rows, 'prediction')} in total, most"
+        f" recently at {last:%Y-%m-%d %H:%M} UTC"
+    )
+    if is_recent := now - last < _RECENT:
+        text += (
+            "; gates, the monitor and the archive lack them; check the free space for the spool,"
+            " and the model server's log"
+        )
+    reason = "PredictionsDropped" if is_recent else "Recording"
+    return (
+        Condition(type=PREDICTIONS_RECORDED, status=not is_recent, reason=reason, message=text),
+    )

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pydantic import TypeAdapter
+from sluice_core.api.defaults import LOG_WEIGHT
 from sluice_core.api.holds import parse_candidate_holds
-from sluice_core.api.log_defaults import LOG_WEIGHT
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
 from sluice_core.api.status import RegistryStatus
 from sluice_core.api.v1alpha1 import Spec

@@ -11,7 +11,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import Revision, ServingStatus
 
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.identity import describe_change, get_identity
+from sluice_operator.rollout.servers import describe_change, get_identity
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.undo_obstacles import RESTORE_PACKAGE
 

@@ -26,7 +26,7 @@ from sluice_operator.controller.gateway.conditions import NOT_ENFORCED
 from sluice_operator.controller.journal import JournalEncoder, JournalEntry
 from sluice_operator.controller.namesakes import NAME_TAKEN
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.rollout.engine_failure import NO_FAILURE, EngineFailure
+from sluice_operator.rollout.interfaces import NO_FAILURE, EngineFailure
 from sluice_operator.rollout.rules.rejections import VERSION_REJECTED
 from sluice_operator.rollout.status import Status
 

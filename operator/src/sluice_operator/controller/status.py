@@ -12,7 +12,7 @@ from pydantic.alias_generators import to_camel
 from sluice_base.times import format_micro_timestamp, format_timestamp
 from sluice_core.api.approval import NO_REJECTION
 from sluice_core.api.holds import MAX_HOLDS, Hold, build_change_hold
-from sluice_core.api.recording import INPUTS_RECORDED
+from sluice_core.api.serving import INPUTS_RECORDED
 from sluice_core.api.status import MAX_BACKTEST_NOTES, MAX_SHOWN_SEGMENTS, RegistryStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.backtest import WAITING, RefitCheck
@@ -28,8 +28,7 @@ from sluice_kube.resources import Object
 
 from sluice_operator.controller import log_status
 from sluice_operator.controller.clearance_status import format_waiting_change
-from sluice_operator.controller.forecast import Forecaster
-from sluice_operator.controller.gate_progress import add_waits, measurement_to_dict
+from sluice_operator.controller.forecast import Forecaster, add_waits, measurement_to_dict
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.recording import count_recorded_labels
 from sluice_operator.controller.server_limits import describe_identity
@@ -37,7 +36,7 @@ from sluice_operator.controller.state import ExternalStatus, StallReason
 from sluice_operator.controller.stored_messages import store_code
 from sluice_operator.controller.stored_records import dump_record
 from sluice_operator.gateway.policy import ACCESS_ENFORCED
-from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.rollout.backtest import summarize_backtest
 from sluice_operator.rollout.batches import describe_missing_requests, find_gates_without_requests
 from sluice_operator.rollout.concerns import get_concern
 from sluice_operator.rollout.conditions import (

@@ -23,7 +23,7 @@ Source: Envoy 1.40 documentation, `configuration/upstream/cluster_manager/cluste
 import json
 import math
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -36,6 +36,7 @@ from sluice_core.errors import SpecError
 from sluice_core.types import Arm, CategoryCounts, GateQuery, Outage, Window
 from sluice_kube.errors import ExternalError
 
+from sluice_operator.evidence.by_user import GatewayCounts
 from sluice_operator.evidence.latency_buckets import (
     describe_missing_edge,
     edges_near_p99,
@@ -428,3 +429,32 @@ def _parse_cursor(cursor: str) -> EnvoyCounters | None:
         )
     except (ValueError, TypeError, KeyError, AttributeError):
         return None
+
+
+class EnvoyUserCounters:
+    """`GatewayCounters` whose cursor holds Envoy's launch and the values that were counted."""
+
+    def __init__(self, admin_url: str) -> None:
+        self._client = open_client(httpx.Client, base_url=admin_url, timeout=TIMEOUT_SECONDS)
+
+    def read_users(self, rollout: str, cursor: str, *, one_replica: bool = False) -> GatewayCounts:
+        """See `GatewayCounters.read_users`."""
+        wanted = rf"^{LAUNCH}$|\.sluice_users\.rollout={rollout}\."
+        try:
+            response = self._client.get("/stats", params={"filter": wanted, "format": "json"})
+            values = dict(parse_stats(response.raise_for_status().json()).values)
+        except (httpx.HTTPError, ValueError, KeyError) as error:
+            message = f"Envoy at {self._client.base_url} does not respond: {error!r}"
+            raise ExternalError(message, code="EnvoyUnreachable") from error
+        launch = values.pop(LAUNCH, "")
+        totals = Counter({name.rpartition("=")[2]: value for name, value in values.items()})
+        last_launch, counted = json.loads(cursor) if cursor else (launch, {})
+        return GatewayCounts(
+            totals=(totals,),
+            gains=totals - Counter(counted if last_launch == launch else {}),
+            cursor=json.dumps([launch, totals], separators=(",", ":"), sort_keys=True),
+        )
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._client.close()

@@ -1,7 +1,13 @@
-"""Runs the judge's checks of validity on the latest labels, and adds their results to a window."""
+"""Checks the validity of the latest labels and predictions, and adds the results to a window.
 
+Quality gates see only pairs, and the failures on a rare class stay below the limit for errors.
+"""
+
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from itertools import compress
+from math import sqrt
 
 import numpy as np
 from sluice_core.api.metric import Metric
@@ -9,14 +15,12 @@ from sluice_core.tally import ModelObjective
 from sluice_core.types import GateQuery, Window
 from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.rows import is_present
-from sluice_judge.validity.copies import count_distinct
-from sluice_judge.validity.fit import doubt_server
-from sluice_judge.validity.flaws import check_labels
+from sluice_judge.validity.flaws import check_labels, doubt_server
 from sluice_judge.validity.latest_pairs import LatestPairs
-from sluice_judge.validity.rows import LabelledRows
-from sluice_ledger.fit import MAX_LABELS, LatestLabels
+from sluice_judge.validity.rows import LabelledRows, count_distinct
 from sluice_ledger.interface import Ledger
-from sluice_ledger.queries import FitQuery
+from sluice_ledger.label_diagnostics import MAX_LABELS, LatestLabels
+from sluice_ledger.queries import FitQuery, PairLogQuery, PredictedClassesQuery
 
 from sluice_operator.evidence.ledger_pairs import PairLog, to_numbers, to_texts
 from sluice_operator.rollout.doubts import BOTH, SCORES
@@ -25,6 +29,12 @@ RECHECK_SECONDS = 15.0
 """How often all labels are read again. Corrections move no cursor."""
 _MIN_RECENT = 500
 _NO_ROWS = LabelledRows(to_texts(()), to_texts(()), np.zeros(0))
+
+MIN_MISSING, MIN_DEVIATIONS = 5, 5
+MAX_REQUESTS_PER_ROW = 200
+COMPLETE_SHARE = 0.9
+MAX_LOSS, MAX_LOSS_WITH_GAPS = 0.1, 0.5
+"""Shares of a class's pairs. The rows of a gap may have had another mix of classes."""
 
 
 @dataclass(slots=True)
@@ -116,3 +126,57 @@ class LabelChecks:
                 served.cursor, served.due = found.cursor, self._clock() + RECHECK_SECONDS
                 self._found.clear()
         return served.rows
+
+
+class ClassCoverage:
+    """Counts stable's rows and the pairs after a cursor, by the class that stable predicted."""
+
+    def __init__(self, name: str, stable: str, candidate: str, since: int) -> None:
+        self.start = self._query = PairLogQuery(
+            deployment=name, stable=stable, candidate=candidate, cursor=since, since=since
+        )
+        self._cursor, self._rows, self._pairs = since, Counter[str](), Counter[str]()
+
+    def skip(self, position: int) -> str:
+        """Leave out the rows up to a position in the ledger, and describe any earlier gap."""
+        self._cursor, self._query = position, replace(self._query, cursor=position, since=position)
+        return describe_gap(self._rows, self._pairs)
+
+    def find_gap(self, ledger: Ledger, requests: int = 0) -> str:
+        """Read the new rows, and describe a class with far fewer pairs than the others, if any."""
+        new = ledger.query(
+            PredictedClassesQuery(
+                deployment=self.start.deployment, revision=self.start.stable, cursor=self._cursor
+            )
+        )
+        self._rows.update(dict(new.counts))
+        self._cursor, has_more = new.cursor, True
+        while has_more:
+            page = ledger.query(self._query)
+            self._pairs.update(compress(page.stable, page.is_new))
+            self._query, has_more = replace(self._query, cursor=page.cursor), page.has_more
+        if 0 < self._rows.total() * MAX_REQUESTS_PER_ROW < requests:
+            return (
+                f"stable has recorded almost none of {requests:,} requests; check that each has its"
+                " own ID, in x-request-id or request.id, because a repeated ID counts once,"
+                " and that the ledger is writable"
+            )
+        return describe_gap(self._rows, self._pairs)
+
+
+def describe_gap(rows: Counter[str], pairs: Counter[str]) -> str:
+    """Compare each class with the others, so that sampling and delays are no finding."""
+    all_rows, all_pairs = rows.total(), (pairs & rows).total()
+    for name, count in sorted(rows.items()):
+        if pairs[name] >= count or (others := all_rows - count) < MIN_MISSING:
+            continue
+        share, pooled = (all_pairs - pairs[name]) / others, all_pairs / all_rows
+        noise = sqrt(count * pooled * (1 - pooled) * all_rows / others)
+        allowed = count * share * (MAX_LOSS if share >= COMPLETE_SHARE else MAX_LOSS_WITH_GAPS)
+        if count * share - pairs[name] >= max(MIN_MISSING, MIN_DEVIATIONS * noise, allowed):
+            return (
+                f"the candidate has no prediction for {count - pairs[name]:,} of the {count:,} rows"
+                f" for which stable predicts {name!r}, compared with {1 - share:.0%} of the other"
+                " rows; fix its failures, and apply it as a new version"
+            )
+    return ""

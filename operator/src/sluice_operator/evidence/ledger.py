@@ -57,18 +57,15 @@ from sluice_ledger.segments import CohortCounts, CohortSegments, request_segment
 from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 
-from sluice_operator.evidence.class_coverage import ClassCoverage
-from sluice_operator.evidence.label_checks import LabelChecks
-from sluice_operator.evidence.ledger_pairing import PairingChecks
-from sluice_operator.evidence.ledger_pairs import PairLog
+from sluice_operator.evidence.label_checks import ClassCoverage, LabelChecks
+from sluice_operator.evidence.ledger_pairs import PairLog, read_errors
 from sluice_operator.evidence.ledger_segments import (
     read_cohort,
     read_pairs,
     split_cohorts,
     split_pairs,
 )
-from sluice_operator.evidence.scoring_gaps import ScoringGaps
-from sluice_operator.evidence.unknown_classes import read_errors
+from sluice_operator.evidence.missing_pairs import PairingChecks, ScoringGaps
 
 LedgerQuery = Callable[[Ledger, str, GateQuery], Window]
 

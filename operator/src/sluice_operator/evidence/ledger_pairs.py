@@ -3,29 +3,36 @@
 import json
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import timedelta
 
 import numpy as np
 from sluice_base.tags import name_weight_tag
 from sluice_core.api.scalars import format_with_days
+from sluice_core.api.v1alpha1 import Comparison
 from sluice_core.errors import SpecError
 from sluice_core.tally import ReviewRows, TallyQuery
-from sluice_core.types import GateQuery, Window
+from sluice_core.types import Arm, GateQuery, Window
 from sluice_judge.pairs.reader import ReadPage, read_window
 from sluice_judge.pairs.rows import UNKNOWN_CLASS, PairPage, Values
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.pair_log import PairLogPage
-from sluice_ledger.queries import PairLogQuery, ReviewedPairsQuery
+from sluice_ledger.queries import (
+    CohortOutcomesQuery,
+    CohortUnknownQuery,
+    PairLogQuery,
+    RenamedClassQuery,
+    ReviewedPairsQuery,
+)
 from sluice_ledger.retention import compute_needed_days
 from sluice_ledger.rollout_reviews import name_sample
 from sluice_ledger.score import parse_score
+from sluice_ledger.segments import CohortSegments
 from sluice_ledger.ticks import TICK_SECONDS
 
-from sluice_operator.evidence.unknown_classes import refuse_renamed
-from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
+from sluice_operator.rollout.anchor import ANCHOR_REVISION
 
 
 class PairLog:
@@ -108,7 +115,7 @@ class PairLog:
         if (key := (query, tally.is_numeric, tally.is_multiclass)) not in self._pages:
             found = ledger.query(query)
             if found.unknown_classes:
-                refuse_renamed(ledger, query.deployment, question)
+                _refuse_renamed(ledger, query.deployment, question)
             self._pages[key] = _to_arrays(found, tally), found
         return self._pages[key]
 
@@ -161,4 +168,35 @@ def _check_retention(maturity: timedelta | None, seconds: float | None) -> None:
             f" after {format_with_days(kept)}, so late labels would be lost; raise its retention"
             f" period to {compute_needed_days(maturity)} days",
             code="MaturityAboveRetention",
+        )
+
+
+def read_errors(
+    ledger: Ledger, due: CohortOutcomesQuery, found: CohortSegments, query: GateQuery
+) -> Arm:
+    """Return a cohort's labels and errors. Only an Absolute gate counts the unknown classes.
+
+    Raises:
+        SpecError: See `_refuse_renamed`.
+    """
+    unknown = 0
+    if found.total.wrong and query.comparison != Comparison.ABSOLUTE and query.only_class is None:
+        other = query.candidate if due.revision == query.stable else query.stable
+        asked = CohortUnknownQuery(**asdict(due), other=other, until=found.cursor)
+        if unknown := ledger.query(asked).wrong:
+            _refuse_renamed(ledger, due.deployment, query)
+    return Arm(total=found.total.labelled - unknown, bad=found.total.wrong - unknown)
+
+
+def _refuse_renamed(ledger: Ledger, name: str, query: GateQuery) -> None:
+    """Check the labels of unknown classes before a gate leaves them out.
+
+    Raises:
+        SpecError: They seem to be another name for a known class.
+    """
+    asked = RenamedClassQuery(deployment=name, stable=query.stable, candidate=query.candidate)
+    if problem := ledger.query(asked).problem:
+        raise SpecError(
+            f"{problem}; submit these labels again with the model's name and --correct",
+            code="UnmatchedClass",
         )

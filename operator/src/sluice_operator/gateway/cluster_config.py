@@ -9,18 +9,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from sluice_operator.gateway import access, preview
-from sluice_operator.gateway.cluster_names import build_header_mutation
+from sluice_operator.gateway.access import build_jwks_clusters
 from sluice_operator.gateway.cluster_routes import (
     BUFFER,
     BUFFER_API,
     MAX_RETRY_BYTES,
     ROUTE_TABLE,
     HostSettings,
+    build_header_mutation,
     build_plain_routes,
     build_routes,
 )
 from sluice_operator.gateway.envoy_api import CLIENT_OPTIONS, Json, build_typed
-from sluice_operator.gateway.oidc import build_jwks_clusters
 from sluice_operator.gateway.upstreams import build_upstream_clusters
 
 USERS_PORT = 9000

@@ -148,7 +148,7 @@ end
 -- The request
 
 -- Returns the path after the rewrite of paths.py, which the router applies only to the first try.
--- `server` is set on the routes for the predictions of a user's own server; see server_routes.py.
+-- `server` is set on the routes for the predictions of a user's own server; see revision_routes.py.
 local function rewrite_path(headers, server)
   local path, query = (headers:get(":path") or ""):match("^([^?]*)(.*)")
   if server then return server.path, query end

@@ -11,8 +11,7 @@ from datetime import timedelta
 from importlib.resources import files
 from typing import Any
 
-from sluice_core.api.fallback import Datatype, DefaultAnswer, Fallback
-from sluice_core.api.outputs import Outputs
+from sluice_core.api.serving import Datatype, DefaultAnswer, Fallback, Outputs
 from sluice_core.types import DesiredTraffic
 
 from sluice_operator.gateway.envoy_api import Json, build_header

@@ -1,4 +1,4 @@
--- Adapts the requests and responses of a relay. It runs only on the routes of server_routes.py.
+-- Adapts the requests and responses of a relay. It runs only on the routes of revision_routes.py.
 
 local OVERLAP = 32
 local ERROR_EVENTS = {"^event: ?error[\r\n]", "^event: ?response%.failed[\r\n]"}

@@ -12,7 +12,7 @@ from functools import partial
 
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
-from sluice_core.governance.inputs import LedgerState
+from sluice_core.governance.assessment import LedgerState
 from sluice_core.types import Event
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import (
@@ -30,7 +30,6 @@ from sluice_operator.controller.audit.writer import AuditSources, AuditWriter
 from sluice_operator.controller.event_handler import EventHandler
 from sluice_operator.controller.explainer import Explainer
 from sluice_operator.controller.governance_objects import GOVERNANCE_KINDS
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.log_engine import LogEngines
 from sluice_operator.controller.metrics import Deployments
 from sluice_operator.controller.monitor_states import MonitorState, MonitorStates, parse_events
@@ -40,6 +39,7 @@ from sluice_operator.controller.reconciler import Dependencies, Reconciler
 from sluice_operator.controller.recorder import RunRecorder
 from sluice_operator.controller.recording import LOCAL_REFRESH_SECONDS, RecordingSync
 from sluice_operator.controller.stage_signer import SWEEP_SECONDS, StageSigner
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.tracing import RunListener, ignore_run
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.evidence.ledger import LedgerEvidence

@@ -7,8 +7,8 @@ from pathlib import Path
 
 from sluice_core.errors import SpecError
 
-from sluice_operator.notifications.check import send_tests
 from sluice_operator.notifications.receivers import RECEIVERS_VARIABLE, ReceiversFile
+from sluice_operator.notifications.send import send_tests
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("receivers", nargs="*", help="names of receivers; all by default")

@@ -8,7 +8,7 @@ objective's weights and the gates of `default_quality`.
 from collections.abc import Collection, Iterator
 from math import floor
 
-from sluice_core.api.default_gates import ERRORS, FAMILY_ALPHA, sum_guardrail_alpha
+from sluice_core.api.defaults import ERRORS, FAMILY_ALPHA, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.metric import WEIGHTED_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, Step, StrategyType
@@ -16,13 +16,14 @@ from sluice_core.tally import ModelObjective
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.policy import ALPHA
 
-from sluice_operator.rollout.default_quality import rename_gate, require_quality
-from sluice_operator.rollout.quality import find_quality_gates
-from sluice_operator.rollout.quality_guardrails import (
+from sluice_operator.rollout.default_quality import (
     CLASSIFICATION,
     REGRESSION,
     list_quality_guardrails,
+    rename_gate,
+    require_quality,
 )
+from sluice_operator.rollout.quality import find_quality_gates
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status import ALL_TRAFFIC, Status
 

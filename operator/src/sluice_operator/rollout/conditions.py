@@ -19,7 +19,7 @@ from sluice_operator.rollout.gates import (
     find_unproven,
     format_unproven,
 )
-from sluice_operator.rollout.interface_changes import find_unaccepted
+from sluice_operator.rollout.model_interface import find_unaccepted
 from sluice_operator.rollout.quality import JUDGED_CODES, assess_quality
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.failover import format_outage

@@ -18,7 +18,6 @@ from sluice_operator.rollout.hold_state import (
     keep_manual_pause,
     publish_holds,
 )
-from sluice_operator.rollout.identity import remember_identities
 from sluice_operator.rollout.legacy.before_holds import apply_unguarded
 from sluice_operator.rollout.progress import follow_edits, record_progress
 from sluice_operator.rollout.revision import use_baseline
@@ -54,6 +53,7 @@ from sluice_operator.rollout.rules.rollback import (
 from sluice_operator.rollout.rules.servers import reject_incomparable_server, reject_replaced_server
 from sluice_operator.rollout.rules.steps import run_step, wait_for_metrics, wait_for_router
 from sluice_operator.rollout.rules.trade_offs import hold_on_trade_off
+from sluice_operator.rollout.servers import remember_identities
 from sluice_operator.rollout.standby import set_standby
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status

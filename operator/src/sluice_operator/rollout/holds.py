@@ -46,7 +46,7 @@ from sluice_operator.rollout.hold_keys import (
     hash_briefly,
     is_waived,
 )
-from sluice_operator.rollout.interface_changes import find_unaccepted
+from sluice_operator.rollout.model_interface import find_unaccepted
 from sluice_operator.rollout.new_inputs import is_unchecked, may_mirror
 from sluice_operator.rollout.progress import (
     EDITED,

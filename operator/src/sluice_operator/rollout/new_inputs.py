@@ -9,7 +9,7 @@ from sluice_core.phase import Phase
 from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import ModelComparison, Observation
 
-from sluice_operator.rollout.interface_changes import find_unaccepted
+from sluice_operator.rollout.model_interface import find_unaccepted
 from sluice_operator.rollout.status import Status
 
 INPUT_PREFIX = "input/"

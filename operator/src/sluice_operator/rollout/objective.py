@@ -7,8 +7,7 @@ from sluice_core.api.compatibility import Compatibility
 from sluice_core.tally import ModelObjective
 from sluice_judge.policy import DETECT
 
-from sluice_operator.rollout.interface_changes import Change
-from sluice_operator.rollout.model_interface import ModelInterface, ObjectiveInterface
+from sluice_operator.rollout.model_interface import Change, ModelInterface, ObjectiveInterface
 
 
 def find_objective_changes(stable: ModelInterface, candidate: ModelInterface) -> Iterator[Change]:

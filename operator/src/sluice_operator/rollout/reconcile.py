@@ -23,19 +23,19 @@ from sluice_core.types import (
 from sluice_judge.gates import can_tally
 from sluice_kube.errors import SluiceError
 
-from sluice_operator.rollout.anchor_gates import add_anchor_gates, build_anchor_queries
+from sluice_operator.rollout.anchor import add_anchor_gates, build_anchor_queries
 from sluice_operator.rollout.backtest import accepts_backtest, is_judged
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.decide import Decision, apply_rules
-from sluice_operator.rollout.engine_failure import (
+from sluice_operator.rollout.follow_up import build_follow_up_queries
+from sluice_operator.rollout.gate_defaults import fill_gate_defaults
+from sluice_operator.rollout.interfaces import (
     NO_FAILURE,
+    Clients,
     EngineFailure,
     add_engine_failure,
     build_engine_failure,
 )
-from sluice_operator.rollout.follow_up import build_follow_up_queries
-from sluice_operator.rollout.gate_defaults import fill_gate_defaults
-from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.rules.clearance import find_permitted_traffic
 from sluice_operator.rollout.segment_columns import assign_columns

@@ -19,9 +19,9 @@ from sluice_judge.pair_evidence import READING_CONCERNS, Concern
 from sluice_judge.pairs import table
 from sluice_judge.pairs.assessment import format_loss
 from sluice_judge.pairs.measures import MEASURES
-from sluice_judge.pairs.periods import format_span
 from sluice_judge.pairs.seasons import YEAR_DAYS, update_served
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
+from sluice_judge.pairs.unit_limits import format_span
 from sluice_judge.update import problem_of
 from sluice_judge.verdict import summarize
 

@@ -311,7 +311,7 @@ class FollowUp:
     """The attempt that ended with the promotion."""
     until: datetime
     split_end: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
-    """Set after a rollout without a shadow. See `rollout.late_split`."""
+    """Set after a rollout without a shadow. See `rollout.follow_up`."""
     overturned: _Text = ""
     """How these labels contradict the promotion."""
     harm_proven: bool = False

@@ -14,14 +14,16 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.pairs.table import count_missed_by_stable
 from sluice_judge.update import problem_of, update
 
-from sluice_operator.rollout.anchor_gates import is_anchored
-from sluice_operator.rollout.backtest import update_backtest
-from sluice_operator.rollout.backtest_findings import summarize_backtest
+from sluice_operator.rollout.anchor import is_anchored
+from sluice_operator.rollout.backtest import summarize_backtest, update_backtest
 from sluice_operator.rollout.concerns import accept_limits, doubt_unweighted, drop_recent_losses
 from sluice_operator.rollout.doubts import find_doubt, note_shared_failures
 from sluice_operator.rollout.follow_up import has_news, update_follow_up
 from sluice_operator.rollout.gates import (
+    apply_weight,
+    count_expected,
     find_needed_gates,
+    find_steady_since,
     format_verdict,
     get_gate_state,
 )
@@ -29,11 +31,6 @@ from sluice_operator.rollout.losses import get_earlier_loss
 from sluice_operator.rollout.new_inputs import find_new_inputs
 from sluice_operator.rollout.refits import update_refit
 from sluice_operator.rollout.rules.result import RuleResult
-from sluice_operator.rollout.sample_ratio import (
-    apply_weight,
-    count_expected,
-    find_steady_since,
-)
 from sluice_operator.rollout.scoring import names_next_model, update_scoring
 from sluice_operator.rollout.segment_columns import assign_columns, release_default_columns
 from sluice_operator.rollout.servers import find_retired_url

@@ -6,7 +6,7 @@ from sluice_core.api.v1alpha1 import AnalysisStep, BacktestStep, OnInconclusive,
 from sluice_core.phase import Phase
 from sluice_core.types import Observation, Verdict
 
-from sluice_operator.rollout.backtest_findings import BacktestFinding, summarize_backtest
+from sluice_operator.rollout.backtest import BacktestFinding, summarize_backtest
 from sluice_operator.rollout.concerns import find_holding_gates, find_open_gates
 from sluice_operator.rollout.gates import find_time_limit, find_unproven
 from sluice_operator.rollout.hold_keys import build_step_key, is_waived

@@ -8,8 +8,7 @@ from sluice_core.rules_version import PROOF_RULES
 from sluice_core.text import format_message
 from sluice_core.types import Observation, Revision
 
-from sluice_operator.rollout.identity import describe_change
-from sluice_operator.rollout.servers import describe_reuse, find_retired_url
+from sluice_operator.rollout.servers import describe_change, describe_reuse, find_retired_url
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.undo_target import find_previous_stable
 

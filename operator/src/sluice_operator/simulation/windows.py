@@ -18,7 +18,7 @@ from sluice_core.types import (
     Window,
 )
 
-from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
+from sluice_operator.rollout.anchor import ANCHOR_REVISION
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.tallies import (
     SIZES,

@@ -1,4 +1,4 @@
-"""Combines the counts of HTTP requests and of stream records into one window for each gate.
+"""Adds a deployment's stream to its reconcile pass, so that gates count requests and records.
 
 Both kinds of traffic are split by the same weights, so their counts can be added. Latency is the
 exception: the scorer times equally many records of both revisions. Adding those to requests would
@@ -11,19 +11,35 @@ import json
 import zlib
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
-from sluice_core.api.v1alpha1 import Metric
-from sluice_core.types import Arm, CategoryCounts, GateQuery, Window
+from sluice_core.api.v1alpha1 import Metric, Spec
+from sluice_core.phase import Phase
+from sluice_core.types import (
+    Arm,
+    CategoryCounts,
+    DesiredTraffic,
+    GateQuery,
+    ServingStatus,
+    UserTraffic,
+    Window,
+)
+from sluice_kube.resources import Object, name_of, namespace_of
 
+from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.latency_buckets import NO_STABLE_TRAFFIC
-from sluice_operator.rollout.interfaces import EvidenceSource
-from sluice_operator.streams.evidence import RECORD_METRICS, has_counts
+from sluice_operator.rollout.interfaces import Clients, EvidenceSource, ServingEngine
+from sluice_operator.streams.evidence import RECORD_METRICS, RecordEvidence, has_counts
+from sluice_operator.streams.report import WAITING, Report
+from sluice_operator.streams.watch import StreamWatch
 
 MIN_ALARMING_FAILURES, MIN_ALARMING_RATE, MIN_ALARMING_RATIO = 10, 0.05, 2.0
 _SEPARATOR = " records "
 _REQUESTS, _RECORDS = 0, 1
 _EMPTY = Arm(total=0, bad=0)
+
+STILL_SCORING = "the stream scorer has not confirmed the rollback yet"
 
 
 class _Cursor(NamedTuple):
@@ -162,3 +178,59 @@ def _choose_latency(cursor: _Cursor, used: dict[int, Window]) -> Window:
     after = _advance(cursor, counted)._replace(last=chosen, names=names)
     records = _get_arms(window if chosen == _RECORDS else None)
     return replace(window, cursor=after.text, table=table, records=records)
+
+
+def add_stream(watch: StreamWatch, clients: Clients, body: Object, spec: Spec) -> Clients:
+    """Return clients that count records, and that include the scorer in a rollback."""
+    if spec.stream is None or spec.stream.input is None:
+        return replace(clients, evidence=CombinedEvidence(clients.evidence, None))
+    key, status = (namespace_of(body), name_of(body)), body.get("status") or {}
+    reading, serving = watch.read(key), clients.serving
+    if status.get("phase") == Phase.ROLLING_BACK:
+        epoch = status.get("traffic", {}).get("epoch", 0)
+        if reading.is_pending or any(_may_use_old_routes(one, epoch) for one in reading.reports):
+            serving = _UnconfirmedEngine(serving)
+    counted = RecordEvidence(reading)
+    records = EvidenceByUser(counted, counted)
+    return replace(
+        clients,
+        serving=serving,
+        evidence=CombinedEvidence(clients.evidence, records),
+        find_outage=lambda name: clients.find_outage(name) or watch.find_outage(key, name),
+        find_user_traffic=partial(_find_user_traffic, clients, records),
+    )
+
+
+def _may_use_old_routes(report: Report, epoch: int) -> bool:
+    """Return whether the scorer can still deliver a result of the candidate."""
+    if report.epoch is None or report.scorer is None or report.epoch >= epoch:
+        return False
+    return report.scorer.state != WAITING or report.candidate_weight > 0
+
+
+def _find_user_traffic(
+    clients: Clients, records: EvidenceByUser, rollout: str
+) -> UserTraffic | None:
+    gateway, scorer = clients.find_user_traffic(rollout), records.find_user_traffic(rollout)
+    if scorer is None:
+        return gateway
+    users = gateway or UserTraffic()
+    return replace(
+        users,
+        gateways=max(users.gateways, 1),
+        has_dominant_user=users.has_dominant_user or scorer.has_dominant_user,
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class _UnconfirmedEngine:
+    """A `ServingEngine` whose routes are unknown, because a scorer still uses earlier ones."""
+
+    engine: ServingEngine
+
+    def observe(self, name: str) -> ServingStatus:
+        serving = self.engine.observe(name)
+        return replace(serving, routes=None, error=serving.error or STILL_SCORING)
+
+    def route(self, name: str, routing: DesiredTraffic) -> None:
+        self.engine.route(name, routing)

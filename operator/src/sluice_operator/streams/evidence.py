@@ -23,9 +23,17 @@ from sluice_operator.evidence.latency_buckets import (
     threshold_seconds,
 )
 from sluice_operator.evidence.outage import RequestCounts
-from sluice_operator.streams.counters import RecordCursor, count_since, parse_cursor
-from sluice_operator.streams.health import Reading
-from sluice_operator.streams.report import FAILED, OK, REJECTED, WAITING, Report
+from sluice_operator.streams.report import (
+    FAILED,
+    OK,
+    REJECTED,
+    WAITING,
+    Reading,
+    RecordCursor,
+    Report,
+    count_since,
+    parse_cursor,
+)
 
 RECORD_METRICS = frozenset(
     {Metric.ERROR_RATE, Metric.REJECTION_RATE, Metric.LATENCY_EXCEEDANCE, Metric.SAMPLE_RATIO}

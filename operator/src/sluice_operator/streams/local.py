@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx
 from sluice_base.network import open_client
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_core.errors import ServingEngineError
 from sluice_core.local.cpu_usage import scale_timeout
 from sluice_core.local.process import Process

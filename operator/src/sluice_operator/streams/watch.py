@@ -18,8 +18,8 @@ from typing import Protocol
 import httpx
 from pydantic import ValidationError
 from sluice_base.network import open_client
+from sluice_core.api.serving import STREAM_LAGGING, Stream
 from sluice_core.api.status import StreamStatus
-from sluice_core.api.stream import STREAM_LAGGING, Stream
 from sluice_core.controller.metadata import is_deleted
 from sluice_core.governance.settings import read_serving_spec
 from sluice_core.phase import IDLE_PHASES
@@ -35,17 +35,19 @@ from sluice_operator.evidence.outage import (
 )
 from sluice_operator.kube.cache import Key, ObjectCache
 from sluice_operator.rollout.conditions import Condition
-from sluice_operator.streams.counters import RecordCursor, count_since
 from sluice_operator.streams.evidence import count_outcomes
-from sluice_operator.streams.health import (
+from sluice_operator.streams.report import (
     STARTS,
     STOPPING,
     Reading,
+    RecordCursor,
+    Report,
     assess_stream,
+    count_since,
     is_starting,
     merge_workers,
+    parse_report,
 )
-from sluice_operator.streams.report import Report, parse_report
 
 TICK_SECONDS = 0.25
 IDLE_SECONDS = 1.0

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 from copy import deepcopy
 
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_core.controller.metadata import is_deleted
 from sluice_core.errors import SpecError
 from sluice_kube.errors import ForbiddenError
@@ -28,7 +28,7 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.backend.local.free_ports import format_url
-from sluice_operator.backend.pods import find_pod_problems
+from sluice_operator.backend.observed import find_pod_problems
 from sluice_operator.kube.cache import Key
 from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
 from sluice_operator.streams.watch import Replica, Replicas

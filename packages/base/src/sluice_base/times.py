@@ -1,6 +1,21 @@
-"""Formats and parses RFC 3339 timestamps, as Kubernetes stores them."""
+"""Parses and formats the timestamps and durations of manifests, project files and options."""
 
-from datetime import UTC, datetime
+import re
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from sluice_base.errors import InvalidValueError
+
+_UNITS: Final = {
+    "ms": "milliseconds",
+    "s": "seconds",
+    "m": "minutes",
+    "h": "hours",
+    "d": "days",
+    "w": "weeks",
+}
+_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|[smhdw])")
+_DURATION: Final = re.compile(f"(?:{_PART.pattern})+")
 
 
 def format_timestamp(moment: datetime) -> str:
@@ -24,3 +39,26 @@ def parse_timestamp(text: str) -> datetime | None:
 
 def _to_utc(moment: datetime) -> datetime:
     return moment.astimezone(UTC) if moment.tzinfo else moment
+
+
+def parse_duration(text: str, *, longest: timedelta = timedelta.max) -> timedelta:
+    """Parse numbers with units, such as `500ms`, `1.5h` or `1d12h`. A day has 24 hours.
+
+    Raises:
+        InvalidValueError: The text is not a duration, or the duration exceeds `longest`.
+    """
+    if not _DURATION.fullmatch(text):
+        raise InvalidValueError(
+            f"{text!r} is not a duration",
+            hint="use a value such as 90s, 12h or 7d",
+            code="InvalidDuration",
+        )
+    parts = (timedelta(**{_UNITS[unit]: float(amount)}) for amount, unit in _PART.findall(text))
+    try:
+        if (duration := sum(parts, timedelta())) <= longest:
+            return duration
+    except OverflowError:
+        pass
+    raise InvalidValueError(
+        f"{text} is too long", hint=f"use at most {longest.days}d", code="DurationTooLong"
+    )

@@ -18,11 +18,14 @@ Times and durations are integers in microseconds, and times are in UTC. For a ro
 
 import hashlib
 import json
+from collections.abc import Mapping
 from enum import StrEnum
 from functools import cached_property
-from typing import Final, Literal, TypeAlias
+from typing import Any, Final, Literal, TypeAlias
 
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import BaseModel, ConfigDict, Field, ValidationError
+
+from sluice_features.errors import FeatureError
 
 _LEAST_DEFAULT_LAG: Final = 2 * 86_400 * 10**6
 """One late daily fill must not cause an outage."""
@@ -141,3 +144,33 @@ class ViewSpec(_Definition):
         for aggregate in self.aggregates:
             found[aggregate.name] = "integer" if aggregate.function is Function.COUNT else "float"
         return found
+
+
+def parse_spec(fields: Mapping[str, Any], digest: str) -> ViewSpec:
+    """Return the definition that the model was trained with.
+
+    Raises:
+        FeatureError: This version of Sluice would read the definition differently.
+    """
+    try:
+        spec = ViewSpec.model_validate(fields)
+    except ValidationError:
+        spec = None
+    if spec is None or spec.digest != digest:
+        raise FeatureError(
+            f"view {fields.get('name')!r}: this version of Sluice does not support its definition",
+            hint="use the version that trained the model, or train it again",
+            code="UnsupportedView",
+            params={"view": str(fields.get("name"))},
+        )
+    return spec
+
+
+def identify_view(spec: ViewSpec, time: str | None) -> str:
+    """Return a text that is equal if two projects give every row the same features.
+
+    Args:
+        spec: A view of the project.
+        time: The project's time column.
+    """
+    return json.dumps([spec.digest, [key.name for key in spec.keys], time if spec.time else None])

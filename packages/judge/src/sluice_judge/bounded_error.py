@@ -14,6 +14,7 @@ import numpy as np
 from sluice_core.types import Window
 from typing_extensions import override
 
+from sluice_judge.counts import add_kpi_sums
 from sluice_judge.e_values import BETS, FloatArray, log_e_value
 from sluice_judge.error_gain import (
     Gain,
@@ -27,7 +28,6 @@ from sluice_judge.error_gain import (
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.sequential_test import MixtureTest
-from sluice_judge.worth import add_kpi_sums
 
 _COST: FloatArray = -np.log1p(-BETS) - BETS
 """The penalty per squared gain, for each stake."""

@@ -1,10 +1,13 @@
-"""Test of the mean value of a prediction when values are bounded: the ratio test on sums.
+"""Tests of a bounded mean value or mean error of predictions: the ratio test on sums.
 
 A value in [0, 1] varies no more than a Bernoulli variable with the same mean, so sums of values can
 replace the ratio test's counts of bad requests. Because a lower value is harm, the roles are
 swapped: the ratio is stable's mean over the candidate's.
 
 Source: exp is convex, so E[exp(t y)] <= 1 + E[y] (exp(t) - 1) for y in [0, 1] (Hoeffding 1963).
+
+An error scaled to [0, 1] varies no more than a Bernoulli variable with the same mean, so the sums
+can replace the ratio test's counts of bad requests.
 """
 
 from dataclasses import dataclass
@@ -14,12 +17,17 @@ import numpy as np
 from sluice_core.types import KpiSums, Window
 from typing_extensions import override
 
-from sluice_judge.counts import coverage_problem
+from sluice_judge.counts import (
+    add_kpi_sums,
+    coverage_problem,
+    format_invalid_sums,
+    format_kpi,
+    kpi_problem,
+)
 from sluice_judge.e_values import SAFE_TILTS, FloatArray
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.ratio import RatioTest, add_stratum, ratio_effect, ratio_factors
-from sluice_judge.worth import add_kpi_sums, format_invalid_sums, format_kpi, kpi_problem
 
 _ROUNDING = 1e-9
 """Rounding tolerance for a sum of floats, as a share of its maximum."""
@@ -105,3 +113,21 @@ def _parts(test: GateHypotheses, moments: KpiSums) -> float:
 
 def _inverse(value: float | None) -> float | None:
     return 1.0 / value if value else None
+
+
+@dataclass(frozen=True, slots=True)
+class BoundedErrorRatioTest(BoundedMeanTest):
+    """Counts: stable's predictions and errors (scaled to the highest), then the candidate's."""
+
+    @override
+    def counts(self, test: GateHypotheses, window: Window) -> tuple[float, ...]:
+        """See `MixtureTest`."""
+        total, error, stable_total, stable_error = super(BoundedErrorRatioTest, self).counts(
+            test, window
+        )
+        return (stable_total, stable_error, total, error)
+
+    @override
+    def effect(self, test: GateHypotheses, evidence: Evidence) -> Effect:
+        """Return the candidate's mean error over stable's."""
+        return ratio_effect(test, evidence)

@@ -14,13 +14,11 @@ from sluice_core.message import Message
 from sluice_core.text import format_count
 from sluice_core.types import Window
 
-from sluice_judge.counts import coverage_problem, describe_metric
-from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_judge.counts import coverage_problem, describe_metric, kpi_problem
+from sluice_judge.e_values import BoolArray, FloatArray, confidence_bound
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.formatting import format_bounds, format_effect
 from sluice_judge.hypothesis import ABSOLUTE, GateHypotheses
-from sluice_judge.search import confidence_bound
-from sluice_judge.worth import kpi_problem
 
 _STEPS: FloatArray = np.exp2(np.arange(-12, 6, dtype=np.float64))
 """Distances from the estimate at which to search for bounds, in mean errors."""

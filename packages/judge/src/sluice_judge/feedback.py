@@ -13,6 +13,7 @@ from sluice_core.text import format_count
 from sluice_core.types import Arm, KpiSums, Window
 from typing_extensions import override
 
+from sluice_judge.counts import Worths
 from sluice_judge.evidence import Evidence
 from sluice_judge.formatting import format_adjusted_ratio
 from sluice_judge.hypothesis import GateHypotheses
@@ -23,7 +24,6 @@ from sluice_judge.unbounded_mean import (
     compute_effective_size,
     compute_variance,
 )
-from sluice_judge.worth import Worths
 
 MIN_USERS_FOR_HARM = 30
 MAX_OUTSIDE_SHARE = 0.05

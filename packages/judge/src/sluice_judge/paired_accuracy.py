@@ -18,13 +18,13 @@ from sluice_judge.e_values import (
     BoolArray,
     FloatArray,
     betting_log_wealth,
+    confidence_bound,
     exceeds_threshold,
     log_e_value,
 )
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.formatting import format_effect
 from sluice_judge.hypothesis import GateHypotheses
-from sluice_judge.search import confidence_bound
 from sluice_judge.sequential_test import MixtureTest
 
 

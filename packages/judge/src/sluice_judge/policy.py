@@ -8,7 +8,7 @@ from functools import lru_cache
 from math import sqrt
 from typing import Any
 
-from sluice_core.api.default_gates import MIN_LABELS, MIN_POSITIVES
+from sluice_core.api.defaults import MIN_LABELS, MIN_POSITIVES
 from sluice_core.api.gate import ErrorCosts, OnHarm
 from sluice_core.api.metric import METRICS, POSITIVE_METRICS
 from sluice_core.api.v1alpha1 import Comparison, Gate, Metric

@@ -25,22 +25,20 @@ from sluice_judge.e_values import (
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.multi_test import (
+    NO_SLOTS,
+    PLACES,
+    add_new_classes,
     add_wealth,
     classes_problem,
+    classes_to_prove,
+    counts_per_class,
     pad_wealth,
     ratio_rows,
+    tally,
     to_tuples,
 )
 from sluice_judge.ratio import ratio_factors
 from sluice_judge.sequential_test import EvidenceUpdate
-from sluice_judge.slot import (
-    NO_SLOTS,
-    PLACES,
-    add_new_classes,
-    classes_to_prove,
-    counts_per_class,
-    tally,
-)
 
 
 @dataclass(frozen=True, slots=True)

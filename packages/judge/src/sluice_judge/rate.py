@@ -25,6 +25,7 @@ from sluice_judge.e_values import (
     SAFE_TILTS,
     BoolArray,
     FloatArray,
+    confidence_bound,
     exceeds_threshold,
     log_e_value,
     log_likelihood_ratio,
@@ -32,7 +33,6 @@ from sluice_judge.e_values import (
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.formatting import NO_SAMPLES, format_percent, format_rate
 from sluice_judge.hypothesis import GateHypotheses
-from sluice_judge.search import confidence_bound
 from sluice_judge.sequential_test import MixtureTest
 
 _FARTHEST_LOGIT = 16.0

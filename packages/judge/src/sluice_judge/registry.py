@@ -1,9 +1,8 @@
 """Select the sequential test for a gate's metric and comparison."""
 
 from sluice_judge.bounded_error import BoundedErrorTest
-from sluice_judge.bounded_mean import BoundedMeanTest
+from sluice_judge.bounded_mean import BoundedErrorRatioTest, BoundedMeanTest
 from sluice_judge.drift import FeatureDriftTest
-from sluice_judge.error_ratio import BoundedErrorRatioTest
 from sluice_judge.feature_skew import FeatureSkewTest
 from sluice_judge.feedback import FeedbackTest
 from sluice_judge.hypothesis import (

@@ -13,6 +13,7 @@ from typing import Any
 import numpy as np
 from sluice_core.types import Window
 
+from sluice_judge.counts import Worths, add_kpi_sums
 from sluice_judge.error_gain import (
     Gain,
     errors_problem,
@@ -32,7 +33,6 @@ from sluice_judge.unbounded_mean import (
     compute_effective_size,
     log_mixture,
 )
-from sluice_judge.worth import Worths, add_kpi_sums
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,14 +16,12 @@ from typing import Any
 import numpy as np
 from sluice_core.types import KpiSums, Window
 
-from sluice_judge.counts import coverage_problem
-from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_judge.counts import Worths, add_kpi_sums, coverage_problem, format_kpi, kpi_problem
+from sluice_judge.e_values import BoolArray, FloatArray, confidence_bound
 from sluice_judge.evidence import Effect, Evidence, Spread
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.late_harm import add_late_gain
-from sluice_judge.search import confidence_bound
 from sluice_judge.sequential_test import EvidenceUpdate
-from sluice_judge.worth import Worths, add_kpi_sums, format_kpi, kpi_problem
 
 TUNED = 1_000.0
 """The harmonic sample size of both revisions at which the mixture bets half of its stakes. It is

@@ -11,6 +11,7 @@ from sluice_core.rules_version import CURRENT_RULES, SIXTH_RULES
 from sluice_core.types import Verdict, Window
 
 from sluice_judge.assumptions import describe_hidden_loss, is_safety_withheld
+from sluice_judge.counts import add_kpi_sums
 from sluice_judge.e_values import GREATEST_E, POINTS
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
@@ -22,7 +23,6 @@ from sluice_judge.registry import choose_test
 from sluice_judge.segment_evidence import reset_segment_safety
 from sluice_judge.segments import get_overall_test, judge_segments
 from sluice_judge.sources import add_sources, is_source_suspected
-from sluice_judge.worth import add_kpi_sums
 
 Judged = tuple[GateHypotheses, Evidence, Window]
 """One gate and its next window."""

@@ -1,6 +1,6 @@
 """Describe what the evidence proves."""
 
-from sluice_core.api.metric import PAIRED_ONLY
+from sluice_core.api.metric import BURST_METRICS, PAIRED_ONLY
 from sluice_core.message import Message
 from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import Verdict
@@ -14,16 +14,15 @@ from sluice_judge.assumptions import (
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.feedback import describe_range_problem
 from sluice_judge.formatting import format_progress, format_proof
-from sluice_judge.hypothesis import GateHypotheses
+from sluice_judge.hypothesis import RELATIVE, SPLIT, GateHypotheses
 from sluice_judge.label import describe_mismatch
-from sluice_judge.no_evidence import describe_no_failures, describe_unused_counts
 from sluice_judge.pairs.assessment import assess
 from sluice_judge.pairs.findings import (
     describe_label_problem,
     estimate_pair_effect,
     summarize_pairs,
 )
-from sluice_judge.pairs.review_findings import estimate_review_effect, summarize_review
+from sluice_judge.pairs.review_sample import estimate_review_effect, summarize_review
 from sluice_judge.registry import choose_test
 from sluice_judge.segment_findings import describe_gaps, explain_harm
 from sluice_judge.segments import get_overall_test
@@ -77,7 +76,7 @@ def explain(test: GateHypotheses, evidence: Evidence) -> str:
         text += f"; {evidence.design_effect:.1f} rows count as one, because they {cause}"
     found = assess(test, evidence)
     coverage = found.coverage or describe_scope(test, evidence)
-    coverage = coverage or describe_no_failures(test, evidence)
+    coverage = coverage or _describe_no_failures(test, evidence)
     text = "; ".join(filter(None, (text, found.need, found.period, coverage)))
     if evidence.paired and (lost := evidence.paired.earlier_loss):
         text += f"; earlier releases have used {lost:.3g} of the margin of {test.margin:g}"
@@ -151,3 +150,37 @@ def _proof(test: GateHypotheses, evidence: Evidence) -> str:
     return Message(
         "Undecided", text, harm=(evidence.e_harm, needed_harm), safe=(evidence.e_safe, needed_safe)
     )
+
+
+def describe_unused_counts(test: GateHypotheses, evidence: Evidence) -> str:
+    """Return a warning if the counts would be evidence, had they been comparable."""
+    if not (_is_blank(test, evidence) and (test.kind == SPLIT or _has_bad(evidence))):
+        return ""
+    cause = (
+        "Pods were replaced or missed scrapes in every window"
+        if test.kind == SPLIT
+        else "no window with a bad request had requests of both revisions"
+    )
+    return Message("NoCommonPeriod", f"the counts are no evidence so far, because {cause}")
+
+
+def _describe_no_failures(test: GateHypotheses, evidence: Evidence) -> str:
+    """Return why a healthy gate has no ratio. This needs no remedy, so it is not a warning."""
+    is_clean = test.kind != SPLIT and _is_blank(test, evidence) and not _has_bad(evidence)
+    return "there is nothing to compare until a request is bad" if is_clean else ""
+
+
+def _is_blank(test: GateHypotheses, evidence: Evidence) -> bool:
+    compares = test.kind == SPLIT or (test.kind in BURST_METRICS and test.comparison == RELATIVE)
+    is_open = evidence.verdict is Verdict.INCONCLUSIVE and evidence.candidate.total > 0
+    return compares and is_open and not any(evidence.harm) and not _has_other_edges(evidence)
+
+
+def _has_bad(evidence: Evidence) -> bool:
+    return bool(evidence.stable.bad or evidence.candidate.bad)
+
+
+def _has_other_edges(evidence: Evidence) -> bool:
+    """Return whether a latency gate has slow requests, but none at its main boundary."""
+    table = evidence.table
+    return bool(table and any(table.stable + table.candidate) and not _has_bad(evidence))

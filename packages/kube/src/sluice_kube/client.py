@@ -37,14 +37,17 @@ from sluice_kube.errors import (
     UnavailableError,
 )
 from sluice_kube.interface import (
+    ACCEPT_TABLE,
     ObjectList,
     Plain,
+    Row,
+    Table,
+    parse_table,
     require_apply_precondition,
     require_replace_precondition,
 )
 from sluice_kube.list_reader import ListReader
 from sluice_kube.resources import FIELD_MANAGER, POD, Kind, Object, name_of, namespace_of
-from sluice_kube.table import ACCEPT_TABLE, Row, Table, parse_table
 
 LOG = logging.getLogger(__name__)
 JSON = "application/json"

@@ -10,13 +10,16 @@ from math import inf
 from typing import Any, Self
 from urllib.parse import unquote, urlsplit
 
+import urllib3
 from kubernetes.client import ApiClient, Configuration
+from sluice_base.network import accept_legacy_certificates
+from typing_extensions import override
 from urllib3 import BaseHTTPResponse, HTTPHeaderDict
+from urllib3.util import create_urllib3_context
 from websocket import WebSocket, WebSocketBadStatusException, create_connection
 
 from sluice_kube.errors import LoginError
 from sluice_kube.login import LOGIN_ERRORS, Login
-from sluice_kube.tls import HTTPSConnectionPool
 
 CONNECTIONS = 16
 """The number of connections to keep open."""
@@ -162,3 +165,20 @@ def _connect(configuration: Configuration) -> ApiClient:
             "https": HTTPSConnectionPool,
         }
     return client
+
+
+class HTTPSConnection(urllib3.connection.HTTPSConnection):
+    """Has the name of its base class, because error messages include it."""
+
+    @override
+    def connect(self) -> None:
+        # urllib3 loads the certificates into the context for each connection. If connections shared
+        # one, that would corrupt the memory of a handshake in another thread.
+        self.ssl_context = accept_legacy_certificates(create_urllib3_context())
+        super().connect()
+
+
+class HTTPSConnectionPool(urllib3.HTTPSConnectionPool):
+    """A pool of such connections."""
+
+    ConnectionCls = HTTPSConnection

@@ -3,14 +3,17 @@
 The precondition checks for writes are here because all implementations share them.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Any, Protocol, Self
 
-from sluice_kube.resources import Kind, Object, name_of
+from sluice_kube.resources import Kind, Object, name_of, namespace_of
 
 Plain = dict[str, Any]
 """A mutable object."""
 _GIVE_BOTH = "pass the resourceVersion and uid of the object that you read"
+
+ACCEPT_TABLE = {"Accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
 
 
 class ObjectList(tuple[Object, ...]):  # noqa: SLOT001 - a tuple cannot have slots
@@ -149,3 +152,38 @@ def require_replace_precondition(body: Object) -> Object:
         if not body["metadata"].get(field):
             raise ValueError(f"{name_of(body)}: metadata.{field} is missing; {_GIVE_BOTH}")
     return body
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Row:
+    """The table row of one object."""
+
+    key: tuple[str, str]
+    """Namespace and name."""
+    cells: Mapping[str, Any]
+    """Values by column name, including wide columns. An absent field is None."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Table:
+    """Objects of one kind, as of one resourceVersion."""
+
+    columns: tuple[str, ...]
+    rows: tuple[Row, ...]
+    version: str
+
+
+def parse_table(body: Object, columns: tuple[str, ...] = ()) -> Table:
+    """Parse a `meta.k8s.io/v1` Table.
+
+    `columns` is used if the table defines none, because a watch sends them only once.
+    """
+    columns = tuple(one["name"] for one in body.get("columnDefinitions") or ()) or columns
+    rows = tuple(
+        Row(
+            key=(namespace_of(row["object"]), name_of(row["object"])),
+            cells=dict(zip(columns, row["cells"], strict=True)),
+        )
+        for row in body.get("rows") or ()
+    )
+    return Table(columns=columns, rows=rows, version=body["metadata"]["resourceVersion"])

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import Self
 
-from sluice_ledger.audit.signer import SignedAuditLog
+from sluice_ledger.audit.copies import SignedAuditLog
 from sluice_ledger.batch import BatchResult, RecordBatch, add_refusals, find_subjects
 from sluice_ledger.errors import Refusal, RefusedError
 from sluice_ledger.monitoring import PAGE_ROWS

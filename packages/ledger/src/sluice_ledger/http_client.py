@@ -26,9 +26,15 @@ from typing_extensions import override
 
 from sluice_ledger import api_types
 from sluice_ledger.base import ClosableLedger
-from sluice_ledger.batch import BatchResult, Contradiction
+from sluice_ledger.batch import (
+    BatchResult,
+    Contradiction,
+    PredictionColumns,
+    from_blocks,
+    pack_columns,
+    to_columns,
+)
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
-from sluice_ledger.columns import PredictionColumns, from_blocks, pack_columns, to_columns
 from sluice_ledger.errors import (
     LedgerError,
     OutdatedServiceError,

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from sluice_ledger.monitoring import PAGE_ROWS
-from sluice_ledger.tags import parse_tags
+from sluice_ledger.segments import parse_tags
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -17,13 +17,13 @@ from pydantic import AfterValidator, Field
 from typing_extensions import override
 
 from sluice_ledger import archive_status as archive
-from sluice_ledger import balance, fit, logs, sums
+from sluice_ledger import balance, label_diagnostics, logs, sums
 from sluice_ledger.feedback import FeedbackOutcomes, PerUser, sum_feedback
+from sluice_ledger.label_diagnostics import Pairing, RenamedClass, read_pairing, read_renamed
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.namespaces import OWNER, qualify
 from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.pair_pages import read_page
-from sluice_ledger.pairing import Pairing, read_pairing
 from sluice_ledger.prediction_log import RequestPart, RequestParts
 from sluice_ledger.records import (
     SHARED,
@@ -42,7 +42,6 @@ from sluice_ledger.records import (
     ScoreDeciles,
     WorthOutcomes,
 )
-from sluice_ledger.renamed import RenamedClass, read_renamed
 from sluice_ledger.rollout_reviews import (
     ReviewedPairs,
     RolloutQueue,
@@ -51,10 +50,9 @@ from sluice_ledger.rollout_reviews import (
 )
 from sluice_ledger.scopes import strip_namespace
 from sluice_ledger.score import MAX_EDGES, compute_deciles
-from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments
+from sluice_ledger.segments import MAX_COLUMNS, CohortSegments, PairedSegments, list_replacements
 from sluice_ledger.served_rows import SkewOutcomes, SkewVerdict
 from sluice_ledger.snapshot import Snapshot
-from sluice_ledger.tags import list_replacements
 from sluice_ledger.ticks import (
     SHOWN_CLASSES,
     TICK_SECONDS,
@@ -638,12 +636,12 @@ class BalanceQuery(OfCohort[balance.Balance], name="balance"):
 
 
 @dataclass(frozen=True, kw_only=True)
-class FitQuery(OfRevision[fit.LatestLabels], name="fit"):
+class FitQuery(OfRevision[label_diagnostics.LatestLabels], name="fit"):
     """Read the latest served predictions with their labels, if any came after the cursor."""
 
     @override
-    def evaluate(self, snapshot: Snapshot) -> fit.LatestLabels:
-        return fit.read_latest(snapshot, self.to_dict())
+    def evaluate(self, snapshot: Snapshot) -> label_diagnostics.LatestLabels:
+        return label_diagnostics.read_latest(snapshot, self.to_dict())
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,14 +1,20 @@
-"""Numeric scores of predictions, and the bins in which they are counted.
+"""The scores and absolute errors of predictions, and the bins in which they are counted.
 
 A bin includes its upper edge but not its lower edge: `below < score <= edge`. All ledger
 implementations compute edges here, so that equal predictions give equal bins.
+
+An error that cannot be computed or summed counts as infinite and is never dropped. Otherwise, a
+model that returns invalid values for hard cases would look good. A query may specify a maximum
+error, to which all larger errors are clipped.
 """
 
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from math import isfinite
+from math import fsum, inf, isfinite
 from typing import Any, Final
+
+from sluice_base.labels import parse_number
 
 MAX_SCORES = 10_000
 """Number of latest predictions used for deciles. PostgreSQL includes all of the oldest commit."""
@@ -16,6 +22,9 @@ MAX_EDGES = 32
 """Maximum number of bin edges per query."""
 TINY: Final = 1e-9
 """A smaller probability would lose most of its digits in `1 - p`."""
+
+LARGEST_ERROR = 1e100
+"""Largest error that counts as finite, chosen so that its square does not overflow."""
 
 
 def spread_tiny(share: Any) -> Any:
@@ -61,3 +70,30 @@ def count_by_bin(
     """Return the count of each bin in ascending order, and the number of missing scores."""
     counts = Counter(None if one is None else bisect_left(edges, one) for one in scores)
     return tuple(counts[position] for position in range(len(edges) + 1)), counts[None]
+
+
+def compute_absolute_error(prediction: str, label: str) -> float:
+    """Return the absolute error, or infinity for a non-number or an error over `LARGEST_ERROR`."""
+    answer, truth = parse_score(prediction), parse_number(label)
+    if answer is None or truth is None:
+        return inf
+    error = abs(answer - float(truth))
+    return error if error <= LARGEST_ERROR else inf
+
+
+def sum_errors(columns: Sequence[Sequence[float]], highest: float) -> list[float]:
+    """Return the sums that `Snapshot.sum_errors` describes, for the errors of one group."""
+    signs = [-1 if min(row) < 0 else 1 for row in zip(*columns, strict=True)]
+    sizes = [[min(abs(one), highest) for one in column] for column in columns]
+    sums: list[float] = []
+    for column in sizes:
+        finite = [(sign, one) for sign, one in zip(signs, column, strict=True) if one < inf]
+        sums += (
+            fsum(sign * one for sign, one in finite),
+            fsum(sign * one * one for sign, one in finite),
+            sum(signs) - sum(sign for sign, _ in finite),
+        )
+    if len(columns) > 1:
+        products = (sign * one * two for sign, one, two in zip(signs, *sizes, strict=True))
+        sums.append(fsum(filter(isfinite, products)))
+    return sums

@@ -8,9 +8,11 @@ same column differently.
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Final
 
 from pydantic import BaseModel, ConfigDict
+from pydantic_core import from_json, to_json
 
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, MonitoringStore
 from sluice_ledger.records import ErrorSums, PairedErrorSums
@@ -142,3 +144,20 @@ def read_segment_policy(
     key = DocumentKey(kind=DocumentKind.SEGMENT_POLICY, deployment=deployment, name=revision)
     document = store.get_document(key)
     return SegmentPolicy.model_validate_json(document.body) if document else None
+
+
+def format_tags(segments: Mapping[str, str] | None) -> str | None:
+    """Return the stored text, or None for a prediction without segments."""
+    return to_json(dict(segments)).decode() if segments else None
+
+
+@lru_cache(maxsize=4096)
+def parse_tags(text: str | None) -> Mapping[str, str] | None:
+    """Return the segments of a stored text. The result is shared and must not be modified."""
+    return None if text is None else dict(from_json(text))
+
+
+def list_replacements(text: str | None) -> list[str]:
+    """Return what clients got instead of predictions, given the tags of a row or of a block."""
+    found = from_json(text).get(REPLACED_KEY, ()) if text else ()
+    return [one[1:] for one in ([found] if isinstance(found, str) else found) if one]

@@ -22,9 +22,8 @@ from sluice_ledger.erasure import (
 from sluice_ledger.errors import StoreError
 from sluice_ledger.mentions import Mentions, is_distinctive, mask_listed
 from sluice_ledger.snapshot import Execute
-from sluice_ledger.subject_index import ALL_SERVED, SubjectIndex
+from sluice_ledger.subject_index import ALL_SERVED, Change, SubjectIndex, Traces
 from sluice_ledger.subject_keys import add_key, build_missing_key_error, load_keys
-from sluice_ledger.traces import Change, Traces
 
 _LIST = "SELECT fingerprint, subject FROM erased_subject"
 _ADD = """

@@ -35,12 +35,12 @@ from sluice_ledger.monitoring import (
 from sluice_ledger.namespaces import qualify, unqualify
 from sluice_ledger.own_documents import GET_DOCUMENT, PUT_DOCUMENT
 from sluice_ledger.paging import read_page
+from sluice_ledger.segments import parse_tags
 from sluice_ledger.served_rows import SERVED_DAYS
 from sluice_ledger.snapshot import Execute, Rows
 from sluice_ledger.sql_inputs import SqlInputs
 from sluice_ledger.sql_served_rows import EXPIRE_SERVED, SqlServedRows
 from sluice_ledger.subject_keys import load_keys
-from sluice_ledger.tags import parse_tags
 from sluice_ledger.validation import check_document, validate_records
 
 DAY_SECONDS = 86_400

@@ -19,8 +19,8 @@ from pydantic import (
     ValidationError,
 )
 
+from sluice_ledger.batch import OPTIONAL_COLUMN, to_columns
 from sluice_ledger.blocks import PredictionBlock
-from sluice_ledger.columns import OPTIONAL_COLUMN, to_columns
 from sluice_ledger.errors import LedgerError, Refusal, RefusedError
 from sluice_ledger.monitoring import (
     MAX_BODY_BYTES,

@@ -16,8 +16,7 @@ from pydantic import BaseModel, ConfigDict, Field
 
 from sluice_package.arrays import Values, factorize, find_missing
 from sluice_package.buckets import bucket_range
-from sluice_package.category_sketch import CategorySketch
-from sluice_package.number_sketch import NumberSketch
+from sluice_package.sketch import CategorySketch, NumberSketch
 from sluice_package.words import measure_unfamiliar
 
 QUANTILES: Final = (0.002, 0.01, 0.025, 0.05, *np.arange(1, 10) / 10, 0.95, 0.975, 0.99, 0.998)

@@ -7,11 +7,10 @@ several because a model that fails on some rows may still be worth trying.
 from collections.abc import Sequence
 from typing import Any
 
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.profile import Profile
 from sluice_package.schema import Column, ColumnType
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 MAX_EXAMPLES = 4
 _QUANTILES = (0.5, 0.25)

@@ -13,12 +13,11 @@ import numpy as np
 
 from sluice_package.arrays import find_missing
 from sluice_package.buckets import bucket_middle
-from sluice_package.category_sketch import CategorySketch
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.portable.columns import Array, Columns
 from sluice_package.portable.problems import RequestProblem
 from sluice_package.profile import Profile
 from sluice_package.schema import Column, ColumnType, Schema
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 FACTOR: Final = 100
 """A number is extreme if its magnitude is over this many times the largest one in training."""

@@ -7,13 +7,12 @@ models without access to their packages. `sluice_operator.rollout.model_interfac
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import Objective
 from sluice_package.profile import Profile
 from sluice_package.schema import Column
 from sluice_package.segments import SegmentColumn
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 TAIL: Final = 0.02
 """Share of the training rows at each end that the usual range of a number leaves out."""

@@ -1,8 +1,8 @@
 """The string values that a model saw in training, for use in input validation."""
 
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.profile import Profile
+from sluice_package.sketch import CategorySketch
 
 
 def find_learned_texts(contract: Contract, profile: Profile) -> dict[str, list[str]]:

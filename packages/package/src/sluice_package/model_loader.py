@@ -51,7 +51,7 @@ def load_model(package: ModelPackage, interpreter: Path | None = None) -> Any:
     """
     try:
         if interpreter := interpreter or find_interpreter(package):
-            from sluice_package.environment.model import EnvironmentModel  # noqa: PLC0415 - imports pandas
+            from sluice_package.environment.worker import EnvironmentModel  # noqa: PLC0415 - imports pandas
 
             load = partial(_load_in_worker, package)
             return EnvironmentModel(Requirements.read(package), interpreter, load)

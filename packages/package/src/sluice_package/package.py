@@ -12,10 +12,9 @@ from pydantic import BaseModel, ValidationError
 from sluice_package.contract import Contract
 from sluice_package.errors import DifferentContentError
 from sluice_package.layout import CARD, CODE, CONTRACT, LINEAGE, METRICS, PROFILE, SPELLINGS, VIEWS
-from sluice_package.manifest import Manifest, read_manifest
+from sluice_package.manifest import Manifest, find_first_difference, read_manifest
 from sluice_package.model_code import import_text, is_named_by_digest
 from sluice_package.profile import Profile
-from sluice_package.verify import find_first_difference
 from sluice_package.views import PackagedViews, build_request_contract
 
 Document = TypeVar("Document", bound=BaseModel)

@@ -23,7 +23,7 @@ from sluice_package.self_check import run_check
 if TYPE_CHECKING:
     import pandas as pd
 
-    from sluice_package.environment.model import EnvironmentModel
+    from sluice_package.environment.worker import EnvironmentModel
 
 # Estimators whose predict() can differ from the most probable class.
 _OTHER_DECISION_RULES = frozenset({"SVC", "NuSVC", "SGDClassifier", "BaseThresholdClassifier"})

@@ -10,16 +10,15 @@ from typing import Final, Self
 from pydantic import BaseModel, ConfigDict, Field
 
 from sluice_package.bins import NEW, Bins, CategoryBins, NumberBins
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.holdout import HoldoutPerformance, read_holdout_performance
 from sluice_package.layout import VARIATION
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import Objective, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType
 from sluice_package.segments import SegmentPerformance, read_segments
+from sluice_package.sketch import CategorySketch, NumberSketch
 from sluice_package.text_baseline import TextBaseline
 from sluice_package.variation import Variation
 

@@ -16,15 +16,14 @@ from pydantic import BaseModel, ConfigDict, Field, NonNegativeFloat
 from sluice_base.tags import name_weight_tag
 from typing_extensions import override
 
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
 from sluice_package.layout import OBJECTIVE, SEGMENTS
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.objective import is_personal, read_objective
 from sluice_package.package import ModelPackage
 from sluice_package.portable.times import parse_time
 from sluice_package.profile import Profile
 from sluice_package.schema import Column, ColumnType
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 OTHER: Final = "(other)"
 MISSING: Final = "(missing)"

@@ -7,10 +7,9 @@ import numpy as np
 from pydantic import BaseModel, ConfigDict
 
 from sluice_package.bins import NumberBins
-from sluice_package.category_sketch import CategorySketch
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType, Schema
+from sluice_package.sketch import CategorySketch, NumberSketch
 from sluice_package.words import find_common_words, has_sentences, measure_unfamiliar
 
 if TYPE_CHECKING:

@@ -15,8 +15,10 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote, urlsplit
 
 import boto3
+import httpx
 import yaml
 from boto3.exceptions import Boto3Error
 from botocore.config import Config
@@ -24,11 +26,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 from pydantic import BaseModel
 from sluice_base.errors import CodedError
 from sluice_base.masking import hide_passwords
+from sluice_base.network import open_client
 from sluice_package.digest import MANIFEST
 from sluice_package.package import ModelPackage
 
 from sluice_serving.asgi.settings import ModelParameters, read_settings
-from sluice_serving.mlflow_artifacts import SCHEME, copy_artifacts
 from sluice_serving.settings import TUNING
 
 PACKAGE, MODEL_SETTINGS, COMPLETE = "package", "model-settings.json", ".complete"
@@ -45,6 +47,11 @@ _OPTIONS = {
     "region_name": ("AWS_REGION", "region"),
 }
 """The key of each client option in a Secret, and in an rclone remote as Seldon Core 2 reads it."""
+
+SCHEME = "mlflow-artifacts:"
+_API = "/api/2.0/mlflow-artifacts/artifacts"
+_TIMEOUT = httpx.Timeout(300, connect=5)
+"""MLflow fetches a whole file from its own store before it sends the first byte."""
 
 
 class DownloadError(CodedError):
@@ -106,7 +113,7 @@ def download_package(
     try:
         if uri.startswith(SCHEME):
             fields = "`mlflowUrl` and `mlflowSecret` under"
-            copy_artifacts(uri, folder)
+            _copy_artifacts(uri, folder)
         else:
             _copy(_connect(options), uri, folder)
     except (Boto3Error, BotoCoreError, ClientError, OSError, ValueError) as error:
@@ -203,6 +210,73 @@ def main() -> None:
         with file.open("rb") as opened:
             os.fsync(opened.fileno())
     (folder / COMPLETE).touch()
+
+
+def _copy_artifacts(uri: str, folder: Path) -> None:
+    """Copy the files below a URI from `MLFLOW_TRACKING_URI`. No other host gets the credentials.
+
+    Raises:
+        ValueError: The server is not configured or has failed, or there is no package.
+    """
+    url, source = os.environ.get("MLFLOW_TRACKING_URI", "").strip().rstrip("/"), urlsplit(uri)
+    if not url:
+        raise ValueError("the URL of MLflow is not configured")
+    if source.hostname not in {None, urlsplit(url).hostname}:
+        raise ValueError(f"the configured MLflow server is {url}")
+    token = os.environ.get("MLFLOW_TRACKING_TOKEN", "").strip()
+    user, password = (os.environ.get(f"MLFLOW_TRACKING_{one}") for one in ("USERNAME", "PASSWORD"))
+    headers = {"authorization": f"Bearer {token}"} if token else {}
+    if workspace := os.environ.get("MLFLOW_WORKSPACE", "").strip():
+        headers["x-mlflow-workspace"] = workspace
+    try:
+        with open_client(
+            httpx.Client,
+            url,
+            auth=(user, password) if user and password else None,
+            headers=headers,
+            timeout=_TIMEOUT,
+            event_hooks={"response": [_check_status]},
+        ) as client:
+            api, path = url + _API, source.path.strip("/")
+            if all(one["path"] != MANIFEST for one in _list_entries(client, api, path)):
+                raise ValueError(f"there is no {MANIFEST}, so this is not a Sluice package")
+            _copy_folder(client, api, path, folder)
+    except httpx.LocalProtocolError:  # its message would show the header
+        raise ValueError("the token contains a line break") from None
+    except (httpx.HTTPError, httpx.InvalidURL) as error:
+        raise ValueError(f"MLflow at {url} does not respond: {error!r}") from error
+
+
+def _check_status(response: httpx.Response) -> None:
+    if not response.is_success:
+        text = response.read()[:200].decode(errors="replace")
+        raise ValueError(f"MLflow responded with {response.status_code} {text!r}")
+
+
+def _list_entries(client: httpx.Client, api: str, path: str) -> Any:
+    """Return the direct children of a folder. The list has no pages, and is absent if empty."""
+    response = client.get(api, params={"path": path})
+    if "json" not in response.headers.get("content-type", ""):
+        raise ValueError(f"{api} did not return JSON")
+    return response.json().get("files", ())
+
+
+def _copy_folder(client: httpx.Client, api: str, path: str, folder: Path) -> None:
+    folder.mkdir(parents=True)
+    for entry in _list_entries(client, api, path):
+        name = entry["path"]
+        if "/" in name or name in {"", ".", ".."}:
+            raise ValueError(f"the artifact {name} leads out of the package")
+        if entry.get("is_dir"):
+            _copy_folder(client, api, f"{path}/{name}", folder / name)
+            continue
+        with (
+            client.stream("GET", f"{api}/{quote(f'{path}/{name}')}") as response,
+            (folder / name).open("wb") as file,
+        ):
+            size = sum(map(file.write, response.iter_bytes()))
+        if size != int(entry.get("file_size", size)):
+            raise ValueError(f"{name} ended after {size} of {entry['file_size']} bytes")
 
 
 if __name__ == "__main__":

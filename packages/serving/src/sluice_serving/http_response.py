@@ -7,12 +7,10 @@ from typing import Any, TypeAlias
 
 import orjson
 
-from sluice_serving.binary_tensors import pack_tensor
 from sluice_serving.errors import format_problems
 from sluice_serving.json_rows import BodyFormat
-from sluice_serving.plain_tensors import BINARY_SIZE
 from sluice_serving.request_body import JSON_LENGTH_HEADER, Document
-from sluice_serving.v2_schema import list_field_problems
+from sluice_serving.tensors import BINARY_SIZE, list_field_problems, pack_tensor
 
 Message: TypeAlias = dict[str, Any]
 Send: TypeAlias = Callable[[Message], Awaitable[None]]

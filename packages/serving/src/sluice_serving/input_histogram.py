@@ -15,12 +15,11 @@ import numpy as np
 from numpy.typing import NDArray
 from sluice_package.bins import MAX_SORTED_VALUES
 from sluice_package.buckets import bucket_range
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.portable.columns import Columns, count_rows, join_columns
 from sluice_package.profile import Profile
 from sluice_package.schema import ColumnType
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 MAX_BINS = 10
 """The maximum number of bins per field."""

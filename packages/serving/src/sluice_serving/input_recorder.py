@@ -17,12 +17,14 @@ from typing import Any, NamedTuple
 import numpy as np
 import orjson
 from sluice_ledger.errors import LedgerError, StoreError
-from sluice_ledger.input_table import UNFIT_ROW, InputTable, list_subjects
 from sluice_ledger.recorded_inputs import (
+    UNFIT_ROW,
     InputBlock,
     InputStore,
+    InputTable,
     RecordingPolicy,
     RequestRows,
+    list_subjects,
     sample_rows,
 )
 from sluice_package.package import ModelPackage
@@ -31,7 +33,7 @@ from sluice_package.portable.spelling import find_spelling
 from sluice_package.recorded_columns import find_recorded_columns
 
 from sluice_serving.column_parser import InvalidValueError, parser_for
-from sluice_serving.lookup_fields import to_microseconds
+from sluice_serving.feature_lookup import to_microseconds
 from sluice_serving.metrics import INPUTS_DROPPED
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.request_parser import Inputs, read_extra_input

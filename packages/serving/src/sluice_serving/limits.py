@@ -1,15 +1,16 @@
 """Limits on the size of a request, which apply before its values are built in memory."""
 
 import os
+import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 import numpy as np
+import orjson
 from numpy.typing import NDArray
 
 from sluice_serving.errors import RejectedRequestError, RequestProblem, SettingsError
-from sluice_serving.row_list import find_row_list
 
 BODY_BYTES: Final = "SLUICE_BODY_BYTES"
 """Environment variable for the maximum request body size, compressed or not."""
@@ -24,6 +25,18 @@ MAX_DEPTH: Final = 300
 _SHORT_BYTES: Final = 64 << 10
 _PART_BYTES: Final = 1 << 20
 _NOT_STRUCTURE: Final = bytes(set(range(256)) - set(b'",[]{}'))
+
+HEAD_BYTES: Final = 4096
+"""A list that starts later is counted only after parsing."""
+_STRING: Final = rb'"(?:[^"\\]++|\\.)*+"'
+_TOKEN: Final = re.compile(
+    rb"(?P<key>%b)\s*+:|%b?|(?P<open>[\[{])|(?P<close>[\]}])" % (_STRING, _STRING)
+)
+_TENSOR_NAME: Final = re.compile(rb'"name"\s*+:\s*+("[^"]{0,1024}+")')
+_ENVELOPE: Final = rb'{"(?:dataframe_records|instances|inputs)"'
+_ROWS: Final = re.compile(rb'(?:%b|{"dataframe_split"{"(?:data|index)")?\[' % _ENVELOPE)
+_COLUMN: Final = re.compile(rb"%b\[?{(%b)\[" % (_ENVELOPE, _STRING))
+_TENSOR_DATA: Final = b'{"inputs"[{"data"['
 
 
 def read_body_limit() -> int:
@@ -75,7 +88,7 @@ def check_json_size(text: bytes, inputs: Collection[str] | None = None) -> int:
     if 2 * len(text) <= MAX_VALUES and _estimate_depth(text) <= MAX_DEPTH:
         return 2 * len(text)  # the densest JSON is `[[[…]]]`
     values = depth = commas = 0
-    rows = None if inputs is None or len(text) <= 2 * MAX_ROWS else find_row_list(text, inputs)
+    rows = None if inputs is None or len(text) <= 2 * MAX_ROWS else _find_row_list(text, inputs)
     earlier = sum(map(len, _iter_punctuation(text[: rows.start]))) if rows else 0
     for marks in _iter_punctuation(text):
         opens, closes = _is_bracket(marks, "{"), _is_bracket(marks, "}")
@@ -140,3 +153,41 @@ def _scale(limit: int) -> int:
 def _reject(problem: str, *, code: str) -> RejectedRequestError:
     text = f"{problem}; send fewer rows per request, or increase {BODY_BYTES}"
     return RejectedRequestError([RequestProblem(field="body", text=text, code=code)])
+
+
+class Container(NamedTuple):
+    """A list or an object."""
+
+    path: bytes
+    """The keys and opening brackets that lead into it, such as `{"instances"[`."""
+    start: int
+    """The position of its opening bracket."""
+    depth: int
+
+
+def _find_row_list(text: bytes, inputs: Collection[str]) -> Container | None:
+    """Return the first long list of rows, or of the values of one of the model's inputs."""
+    containers = _list_open_containers(text)
+    for one in reversed(containers):
+        if one.path == _TENSOR_DATA:
+            name = _TENSOR_NAME.search(text, containers[one.depth - 2].start)
+        else:
+            name = _COLUMN.fullmatch(one.path)
+        with suppress(orjson.JSONDecodeError):
+            if _ROWS.fullmatch(one.path) or (name and orjson.loads(name[1]) in inputs):
+                return one
+    return None
+
+
+def _list_open_containers(text: bytes) -> list[Container]:
+    """Return the containers that are open at `HEAD_BYTES`, outermost first."""
+    containers: list[Container] = []
+    key = b""
+    for token in _TOKEN.finditer(text, 0, HEAD_BYTES):
+        if token["open"]:
+            path = (containers[-1].path if containers else b"") + key + token["open"]
+            containers.append(Container(path, token.start(), len(containers) + 1))
+        elif token["close"]:
+            del containers[-1:]
+        key = token["key"] or b""
+    return containers

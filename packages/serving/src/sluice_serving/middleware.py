@@ -2,6 +2,9 @@
 
 An invalid request must never look like a model failure, because gates count 5xx responses. Client
 errors therefore get a 4xx response with a one-line message.
+
+Browsers send `Origin` with every POST, also after DNS rebinding. The local gateway removes it from
+the requests that it accepts.
 """
 
 import asyncio
@@ -28,7 +31,6 @@ from sluice_serving.admission import (
     read_limit,
 )
 from sluice_serving.agent_connections import CONNECTIONS
-from sluice_serving.caller_guard import find_refusal
 from sluice_serving.errors import OUT_OF_MEMORY, HttpError
 from sluice_serving.http_body import (
     MAX_SMALL_BYTES,
@@ -70,6 +72,9 @@ _METADATA_PATH = re.compile(rf"({MODEL_PATH})/infer")
 FindModel: TypeAlias = Callable[[str, str | None], Awaitable[Any]]
 """Returns the `ServedModel` with a name and version, or None."""
 _log = TraceLog(logging.getLogger("mlserver.sluice"))
+
+GATEWAY_ONLY = "SLUICE_GATEWAY_ONLY"
+"""Set to 1 if the local gateway is the server's only client."""
 
 
 async def handle_request(
@@ -235,3 +240,13 @@ async def _replay_body(unread: list[bytes]) -> Message:
     if not unread:
         return {"type": "http.disconnect"}
     return {"type": "http.request", "body": unread.pop(), "more_body": False}
+
+
+def find_refusal(path: str, headers: Mapping[str, str]) -> str:
+    """Return why a POST is forbidden, or an empty string if it is allowed."""
+    is_from_page, is_repository = "origin" in headers, path.startswith("/v2/repository/")
+    if not (is_from_page or is_repository):
+        return ""
+    if os.environ.get(GATEWAY_ONLY) == "1":
+        return "this port accepts only predictions from the gateway; use the port of `sluice up`"
+    return "web pages cannot use the model repository API" if is_from_page and is_repository else ""

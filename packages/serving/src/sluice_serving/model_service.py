@@ -51,9 +51,9 @@ from sluice_serving.row_subjects import SubjectFinder
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.served_features import UNKNOWN_ENTITY, ServedFeatures
 from sluice_serving.settings import RuntimeSettings
+from sluice_serving.tensors import validate_v2
 from sluice_serving.text import format_value
 from sluice_serving.traffic_recorder import TrafficRecorder
-from sluice_serving.v2_schema import validate_v2
 
 MAX_ID_BYTES = 512
 """The longest request ID that every ledger backend can store as a key."""

@@ -7,7 +7,6 @@ from sluice_package.contract import Contract
 from sluice_package.schema import Column, ColumnType
 from sluice_package.views import PackagedViews
 
-from sluice_serving.json_response import PREDICTIONS
 from sluice_serving.json_rows import ENVELOPES, BodyFormat
 from sluice_serving.request_id import (
     REQUEST_ID_HEADER,
@@ -15,7 +14,7 @@ from sluice_serving.request_id import (
     SUBJECT_HEADER,
     USER_HEADER,
 )
-from sluice_serving.response import PREDICTION, TensorMetadata
+from sluice_serving.response import PREDICTION, PREDICTIONS, TensorMetadata
 from sluice_serving.served_features import UNKNOWN_ENTITY
 from sluice_serving.settings import RuntimeSettings
 
@@ -204,3 +203,18 @@ def _array(items: Json) -> Json:
 
 def _object(required: Json, /, **optional: Json) -> Json:
     return {"type": "object", "required": list(required), "properties": required | optional}
+
+
+def build_examples(tensors: Sequence[dict[str, Any]]) -> dict[BodyFormat, Any]:
+    """Return the same request in every format. `tensors` are the inputs of a one-row request."""
+    record = {tensor["name"]: tensor["data"][0] for tensor in tensors}
+    split = {"columns": list(record), "data": [list(record.values())]}
+    return {
+        BodyFormat.RECORD: record,
+        BodyFormat.RECORDS: [record],
+        BodyFormat.DATAFRAME_RECORDS: {"dataframe_records": [record]},
+        BodyFormat.DATAFRAME_SPLIT: {"dataframe_split": split},
+        BodyFormat.INSTANCES: {"instances": [record]},
+        BodyFormat.INPUTS: {"inputs": {name: [value] for name, value in record.items()}},
+        BodyFormat.V2: {"inputs": list(tensors)},
+    }

@@ -8,11 +8,10 @@ from pydantic import BaseModel, ConfigDict
 from pydantic.alias_generators import to_camel
 from sluice_package.bins import format_category
 from sluice_package.buckets import bucket_middle
-from sluice_package.category_sketch import CategorySketch
 from sluice_package.contract import Contract
-from sluice_package.number_sketch import NumberSketch
 from sluice_package.predictor import Predictions
 from sluice_package.profile import Profile
+from sluice_package.sketch import CategorySketch, NumberSketch
 
 from sluice_serving.errors import OutputSpecError
 

@@ -2,6 +2,9 @@
 
 The predictions are not sent to the ledger from here, because only the scorer knows which of them it
 has delivered.
+
+A client writes a request for the model, but a producer does not write its records for it. They
+omit optional fields and hold decimals as text, even if the training source did not.
 """
 
 import time
@@ -11,17 +14,24 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Any, NamedTuple, TypeVar
 
+from sluice_base.labels import FALSE, TRUE
 from sluice_ledger.records import canonical_text
 from sluice_ledger.segments import REPLACED_KEY
 from sluice_package.portable.columns import Columns, count_rows
+from sluice_package.portable.fields import fill_absent
+from sluice_package.portable.spelling import Spelling
+from sluice_package.portable.table_parser import TableParser
+from sluice_package.schema import Column, ColumnType
 
 from sluice_serving.errors import (
     FailedModelError,
     FeaturesUnavailableError,
     RejectedRequestError,
+    RequestProblem,
     format_problems,
 )
 from sluice_serving.feature_lookup import CompletedInputs
+from sluice_serving.json_rows import RecordRows
 from sluice_serving.limits import check_rows
 from sluice_serving.metrics import Outcome
 from sluice_serving.model_service import ModelService, PredictedRows
@@ -31,13 +41,50 @@ from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.request_parser import Inputs
 from sluice_serving.response import CONFIDENCE, LOWER, PREDICTION, UPPER
 from sluice_serving.served_features import UNKNOWN_ENTITY
-from sluice_serving.stream_rows import StreamRows
-from sluice_serving.v2_schema import validate_v2
+from sluice_serving.tensors import validate_v2
 
 FAN_OUT = 8
 """Rows that fail together are tried again in this many parts. Two would take twice as many calls
 if every row is invalid, as after a schema change."""
 Result = TypeVar("Result")
+
+_PLAIN = Spelling(true=TRUE, false=FALSE)
+"""The spelling for a package that records none."""
+
+
+@dataclass(slots=True)
+class StreamRows(RecordRows):
+    """The records of a micro-batch."""
+
+    columns: Sequence[Column]
+    """The inputs of the model."""
+
+    def parse(self, table: TableParser, names: Sequence[str]) -> Columns:
+        """Validate the inputs. An absent field is a missing value if its column allows one."""
+        values, problems, sent = {}, [], self.find_values(names)
+        for column in self.columns:
+            kinds = set(map(type, found := sent[column.name]))
+            if object in kinds:
+                if not column.nullable:
+                    text, code = "is missing", "MissingField"
+                    problems.append(RequestProblem(field=column.name, text=text, code=code))
+                    continue
+                found = fill_absent(found)
+            values[column.name] = (
+                found if table.has_spellings else [_read_plain(one, column) for one in found]
+            )
+        return table.parse_known(values, problems)
+
+
+def _read_plain(value: Any, column: Column) -> Any:
+    if type(value) is not str:
+        return _PLAIN.read(value, column.type) if column.type is ColumnType.STRING else value
+    if not value.strip():
+        return None if column.nullable else value
+    if column.type in {ColumnType.STRING, ColumnType.TIMESTAMP}:
+        return value
+    is_decimal = column.type is ColumnType.INTEGER and "." in value  # such as 3.000
+    return _PLAIN.read(value, ColumnType.FLOAT if is_decimal else column.type)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

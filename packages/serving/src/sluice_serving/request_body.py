@@ -9,16 +9,8 @@ from typing import Any, NamedTuple, TypeAlias
 
 import orjson
 
-from sluice_serving.binary_tensors import (
-    DATATYPES,
-    MAX_DIMENSIONS,
-    InvalidBytesError,
-    count_values,
-    unpack_tensor,
-)
 from sluice_serving.errors import RejectedRequestError, RequestProblem
-from sluice_serving.flat_records import PLACEHOLDER, FlatRecordReader
-from sluice_serving.json_parts import PART_BYTES, load_request
+from sluice_serving.flat_records import PART_BYTES, PLACEHOLDER, FlatRecordReader, load_request
 from sluice_serving.json_rows import (
     ENVELOPES,
     MAX_INPUTS,
@@ -28,11 +20,20 @@ from sluice_serving.json_rows import (
 )
 from sluice_serving.limits import check_json_size, check_values
 from sluice_serving.messages import Request
-from sluice_serving.plain_tensors import BINARY_SIZE, PlainTensors, read_plain_tensors
 from sluice_serving.request_parser import Inputs
 from sluice_serving.response import PREDICTION
+from sluice_serving.tensors import (
+    BINARY_SIZE,
+    DATATYPES,
+    MAX_DIMENSIONS,
+    InvalidBytesError,
+    PlainTensors,
+    count_values,
+    read_plain_tensors,
+    unpack_tensor,
+    validate_v2,
+)
 from sluice_serving.text import format_value
-from sluice_serving.v2_schema import validate_v2
 
 JSON_LENGTH_HEADER = "inference-header-content-length"
 """The header that gives the length of the JSON part of the body. Binary tensors follow it."""

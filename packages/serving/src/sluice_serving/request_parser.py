@@ -17,7 +17,7 @@ from sluice_serving.errors import RejectedRequestError, RequestProblem
 from sluice_serving.flat_records import FlatRecordReader
 from sluice_serving.json_rows import JsonRows
 from sluice_serving.limits import check_values
-from sluice_serving.plain_tensors import PlainTensor, PlainTensors
+from sluice_serving.tensors import PlainTensor, PlainTensors
 from sluice_serving.text import format_value
 
 if TYPE_CHECKING:

@@ -4,11 +4,13 @@ import json
 from collections.abc import Sequence
 from typing import Any, TypedDict
 
+import orjson
 from sluice_package.contract import Contract
 from sluice_package.predictor import BasePredictor, Predictions
 from sluice_package.schema import Column, ColumnType
 
-from sluice_serving.messages import Output
+from sluice_serving.json_rows import BodyFormat
+from sluice_serving.messages import Output, Response
 
 PREDICTION = "prediction"
 CONFIDENCE = "confidence"
@@ -22,6 +24,9 @@ _DATATYPES = {
     ColumnType.BOOLEAN: "BOOL",
     ColumnType.TIMESTAMP: "BYTES",
 }
+
+PREDICTIONS = "predictions"
+"""The key that the clients of MLflow and KServe V1 read."""
 
 
 class TensorMetadata(TypedDict):
@@ -95,3 +100,28 @@ def describe_outputs(predictor: BasePredictor) -> list[TensorMetadata]:
 def build_parameters(**values: str) -> dict[str, str]:
     """Build response parameters, omitting empty values."""
     return {name: value for name, value in values.items() if value}
+
+
+def encode_response(response: Response, body_format: BodyFormat, model_name: str) -> bytes:
+    """Return V2 tensors, one value per output for a single record, or else one list per output."""
+    if body_format is BodyFormat.V2:
+        return orjson.dumps(response.to_v2(model_name), default=bytes.decode)
+    document: dict[str, Any] = {}
+    for output in response.outputs:
+        values = _read_values(output)
+        if body_format is BodyFormat.RECORD:
+            document[output.name] = values[0]
+        else:
+            document[PREDICTIONS if output.name == PREDICTION else output.name] = values
+        if output.name == PROBABILITIES and output.parameters:
+            document["classes"] = orjson.Fragment(output.parameters["classes"])
+    document["id"] = response.id
+    return orjson.dumps(document | response.parameters, default=bytes.decode)
+
+
+def _read_values(output: Output) -> list[Any]:
+    values = output.data
+    if len(output.shape) == 1:
+        return values
+    width = output.shape[1]
+    return [values[start : start + width] for start in range(0, len(values), width)]

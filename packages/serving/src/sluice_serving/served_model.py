@@ -6,7 +6,7 @@ import logging
 import os
 import signal
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 from pathlib import Path
@@ -17,7 +17,10 @@ from prometheus_client import Gauge
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import find_interpreter, was_created_since
 from sluice_package.errors import PackageError
+from sluice_package.interface import describe_interface
+from sluice_package.layout import PROFILE
 from sluice_package.package import ModelPackage
+from sluice_package.profile import Profile
 
 from sluice_serving.admission import ARRIVED_AT, QUEUED_SECONDS
 from sluice_serving.agent_connections import CONNECTIONS
@@ -31,15 +34,13 @@ from sluice_serving.errors import (
     RejectedRequestError,
     ServingError,
 )
-from sluice_serving.examples import build_examples
 from sluice_serving.feature_lookup import FeatureLookup
 from sluice_serving.json_rows import BodyFormat
 from sluice_serving.limits import read_body_limit
 from sluice_serving.messages import Request, Response
-from sluice_serving.metrics import PACKAGES, Outcome
-from sluice_serving.model_metadata import publish_interface
+from sluice_serving.metrics import INTERFACES, PACKAGES, Outcome
 from sluice_serving.model_service import ModelService, drop_gateway_headers, read_identity
-from sluice_serving.openapi import build_openapi
+from sluice_serving.openapi import build_examples, build_openapi
 from sluice_serving.record_batch import RecordBatch, build_document, record_traffic
 from sluice_serving.request_body import InvalidBodyError, parse_body
 from sluice_serving.request_id import FALLBACK_HEADER, PREVIEW
@@ -246,7 +247,7 @@ class ServedModel:
         self.examples = build_examples(service.example) if service.example else {}
         views = service.lookup.views if service.lookup else None
         self.openapi = build_openapi(settings, service.contract, self.outputs, self.examples, views)
-        await asyncio.to_thread(publish_interface, folder, service, self.outputs)
+        await asyncio.to_thread(_publish_interface, folder, service, self.outputs)
         self.service, self._scheduler = service, Scheduler(service)
         self._loaded = PACKAGES.labels(settings.deployment, settings.revision, service.digest)
         self._loaded.inc()
@@ -330,3 +331,20 @@ class ServedModel:
 
 def _describe_outage(*, code: str, reason: str) -> dict[str, str]:
     return {"code": code, "error": reason}
+
+
+def _publish_interface(
+    folder: Path, service: ModelService, outputs: Sequence[TensorMetadata]
+) -> None:
+    """Publish the interface of the package in `folder`, which the service has verified."""
+    profile = Profile.model_validate_json((folder / PROFILE).read_bytes())
+    datatypes = {one["name"]: one["datatype"] for one in outputs}
+    interface = describe_interface(
+        service.contract,
+        profile,
+        datatypes,
+        service.tagger.declared,
+        has_views=bool(service.lookup),
+        objective=service.objective,
+    )
+    INTERFACES.publish(service.settings, interface | {"digest": service.digest})

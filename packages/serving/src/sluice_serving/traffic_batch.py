@@ -8,7 +8,7 @@ from math import inf
 from typing import Any
 
 import numpy as np
-from sluice_ledger.input_table import list_subjects
+from sluice_ledger.recorded_inputs import list_subjects
 from sluice_package.portable.columns import Columns, join_columns
 from sluice_package.reference import Reference
 from sluice_package.summary import People, Summary, summarize

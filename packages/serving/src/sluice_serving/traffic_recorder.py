@@ -20,13 +20,12 @@ from sluice_package.summary import Summary
 from sluice_serving.feature_logger import FeatureLogger
 from sluice_serving.input_recorder import Extras, InputRecorder, ServedInputs
 from sluice_serving.metrics import MonitorMetrics
-from sluice_serving.monitor_shipper import MonitorShipper
+from sluice_serving.monitor_shipper import MonitorShipper, SummaryQueue
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels
 from sluice_serving.review_sampler import ReviewSampler
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.served_features import ServedFeatures
 from sluice_serving.settings import RuntimeSettings
-from sluice_serving.summary_queue import SummaryQueue
 from sluice_serving.trace import TraceLog
 from sluice_serving.traffic_batch import TrafficBatch
 

@@ -4,13 +4,14 @@ The results contain credentials, so they must not be logged or stored.
 """
 
 import math
-from collections.abc import Mapping
+import re
+from collections.abc import Callable, Mapping
+from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
 from sluice_topics.address import Brokers
 from sluice_topics.errors import TopicError
-from sluice_topics.msk import build_token_callback
 
 PREFIX: Final = "SLUICE_KAFKA_"
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", "OAUTHBEARER", "AWS_MSK_IAM")
@@ -141,7 +142,7 @@ def _read_choice(environment: Mapping[str, str], name: str, choices: tuple[str, 
 def _read_login(brokers: Brokers, environment: Mapping[str, str]) -> dict[str, Any]:
     stated = read_setting(environment, "MECHANISM").upper()
     if stated == "AWS_MSK_IAM":
-        callback = build_token_callback(brokers, environment)
+        callback = _build_token_callback(brokers, environment)
         return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": callback}
     username, password = _read_pair(environment, "USERNAME", "PASSWORD")
     if stated == "OAUTHBEARER" or (not stated and read_setting(environment, "OAUTH_TOKEN_URL")):
@@ -189,3 +190,38 @@ def _read_pair(environment: Mapping[str, str], first: str, second: str) -> tuple
         message = f"Set both {PREFIX}{first} and {PREFIX}{second}, or neither"
         raise TopicError(message, code="InvalidKafkaSetting")
     return values
+
+
+def _build_token_callback(
+    brokers: Brokers, environment: Mapping[str, str]
+) -> Callable[[str], tuple[str, float]]:
+    """Return the Kafka client's `oauth_cb`, which signs with the default AWS credentials.
+
+    Raises:
+        TopicError: TLS is off, the region is unknown, or the signer is not installed.
+    """
+    found = re.search(r"\.([a-z0-9-]+)\.amazonaws\.com", brokers.servers[0])
+    region = found[1] if found else environment.get("AWS_REGION")
+    if not (brokers.uses_tls and region):
+        raise TopicError(
+            "SLUICE_KAFKA_MECHANISM=AWS_MSK_IAM needs a kafkas:// address, and AWS_REGION if the "
+            "address has no region",
+            code="InvalidKafkaSetting",
+        )
+    try:
+        signer = import_module("aws_msk_iam_sasl_signer.MSKAuthTokenProvider")
+    except ImportError:
+        message = "AWS_MSK_IAM needs AWS's signer. Install aws-msk-iam-sasl-signer-python"
+        raise TopicError(message, code="InvalidKafkaSetting") from None
+
+    def sign(_: str) -> tuple[str, float]:
+        token, expiry_milliseconds = signer.generate_auth_token(region)
+        return token, expiry_milliseconds / 1000
+
+    try:
+        sign("")  # the Kafka client would report only a timeout
+    except Exception as error:  # noqa: BLE001 - botocore's errors, which need not be installed
+        raise TopicError(
+            f"AWS_MSK_IAM cannot sign a token: {error}", code="KafkaAuthentication"
+        ) from None
+    return sign

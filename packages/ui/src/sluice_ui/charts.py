@@ -4,16 +4,15 @@ Text keeps its size at any width, because only the inner drawing of a chart is s
 """
 
 import math
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, TypeVar
 
 from markupsafe import Markup
 
 from sluice_ui.environment import load_environment
-from sluice_ui.formats import format_moment, format_number
-from sluice_ui.scales import Scale, split_at_gaps, thin
+from sluice_ui.formats import format_moment, format_number, to_datetime
 
 Colour = Literal["stable", "candidate", "good", "bad", "warn", "muted"]
 Formatter = Callable[[float], str]
@@ -21,6 +20,82 @@ MAX_BUCKETS: Final = 120
 """A longer series is thinned to the extremes of this many parts."""
 MAX_ROWS: Final = 20
 """The table of a longer series has evenly spaced rows."""
+
+Point = TypeVar("Point", bound=tuple[float | None, ...])
+_MINUTE, _HOUR, _DAY = 60, 3600, 86400
+_TIME_STEPS: Final = (
+    *(1, 2, 5, 10, 15, 30),
+    *(_MINUTE * count for count in (1, 2, 5, 10, 15, 30)),
+    *(_HOUR * count for count in (1, 2, 3, 6, 12)),
+)
+_TICKS: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Scale:
+    """A linear axis."""
+
+    low: float
+    high: float
+
+    @classmethod
+    def fit(cls, values: Iterable[float | None], padding: float = 0.0) -> "Scale":
+        """Return the axis that contains all finite values."""
+        finite = [value for value in values if value is not None and math.isfinite(value)]
+        low, high = min(finite, default=0.0), max(finite, default=1.0)
+        if math.isclose(low, high, rel_tol=1e-12):
+            extra = min(abs(low) / 10, 1.0) or 1.0
+        else:
+            extra = (high - low) * padding
+        return cls(low - extra, high + extra)
+
+    def place(self, value: float) -> float:
+        """Return the position of a value from 0 to 100. It can be up to 100 beyond either end."""
+        return round(max(-100.0, min(200.0, 100 * (value - self.low) / (self.high - self.low))), 2)
+
+    def list_ticks(self, step: float = 0.0) -> list[float]:
+        """Return the multiples of a step on the axis. The default step is a round number."""
+        step = step or _round_up((self.high - self.low) / (_TICKS + 1))
+        first, last = math.ceil(self.low / step - 1e-9), math.floor(self.high / step + 1e-9)
+        return [index * step for index in range(first, last + 1)]
+
+    def list_time_ticks(self) -> list[tuple[float, str]]:
+        """Return round times in UTC with their labels, for an axis in seconds since the epoch."""
+        span = self.high - self.low
+        days = _DAY * math.ceil(span / _TICKS / _DAY)
+        step = next((step for step in _TIME_STEPS if span / step <= _TICKS), days)
+        pattern = "%H:%M:%S" if step < _MINUTE else "%H:%M" if step < _DAY else "%b %d"
+        return [
+            (at, to_datetime(at).strftime(pattern if at % _DAY else "%b %d"))
+            for at in self.list_ticks(step)
+        ]
+
+
+def _round_up(step: float) -> float:
+    power = 10.0 ** math.floor(math.log10(step))
+    return next(factor * power for factor in (1, 2, 5, 10, 20) if factor * power >= step)
+
+
+def _split_at_gaps(points: Sequence[Point]) -> list[list[Point]]:
+    """Return the runs of consecutive points that have no missing value."""
+    runs: list[list[Point]] = [[]]
+    for point in points:
+        if not any(value is None or math.isnan(value) for value in point):
+            runs[-1].append(point)
+        elif runs[-1]:
+            runs.append([])
+    return [run for run in runs if run]
+
+
+def thin(run: Sequence[Point], size: int) -> list[Point]:
+    """Keep the ends of a run, and the extremes of each value among every `size` points."""
+    if size <= 1:
+        return list(run)
+    kept = {0, len(run) - 1}
+    for start in range(0, len(run), size):
+        for column in [*zip(*run[start : start + size], strict=True)][1:]:
+            kept |= {start + column.index(min(column)), start + column.index(max(column))}
+    return [run[index] for index in sorted(kept)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -164,7 +239,7 @@ def _trace_band(band: Band, x: Scale, y: Scale) -> str:
 
 
 def _list_runs(points: Sequence[Any]) -> list[list[Any]]:
-    return [thin(run, len(points) // MAX_BUCKETS) for run in split_at_gaps(points)]
+    return [thin(run, len(points) // MAX_BUCKETS) for run in _split_at_gaps(points)]
 
 
 def _flip(y: Scale, value: float) -> float:

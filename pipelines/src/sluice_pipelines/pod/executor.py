@@ -11,8 +11,13 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import AlreadyExistsError, ClusterError, ForbiddenError, UnavailableError
 from sluice_kube.resources import POD, Object, format_selector, name_of
 
-from sluice_pipelines.pod.failure_log import POD_MARK
-from sluice_pipelines.pod.failure_reason import PodProblem, find_phase, find_problem, has_ended
+from sluice_pipelines.pod.failure_reason import (
+    POD_MARK,
+    PodProblem,
+    find_phase,
+    find_problem,
+    has_ended,
+)
 from sluice_pipelines.pod.spec import (
     CONTAINER,
     PIPELINE_LABEL,

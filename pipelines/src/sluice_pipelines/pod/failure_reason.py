@@ -1,8 +1,14 @@
-"""Explain from a Pod's status what is wrong and how to fix it."""
+"""Explains from a Pod's status and output what is wrong and how to fix it."""
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Any, Final
+
+from sluice_base.errors import CODE_MARK, CodedError
+from sluice_components.step_failure import NOT_RETRIED
+
+from sluice_pipelines.errors import StepFailure, explain_exception, explain_kill
 
 Pod = Mapping[str, Any]
 
@@ -31,6 +37,12 @@ _FAILURE_REASONS: Final = {
 _OUT_OF_MEMORY: Final = "OOMKilled"
 _OWN_ERROR: Final = 1
 """The exit status after an uncaught Python exception, which the log explains best."""
+
+POD_MARK: Final = "Pod failed: "
+"""The prefix of the log line for a Pod failure, which the step itself cannot report."""
+_TRACEBACK: Final = "Traceback (most recent call last):"
+_CODE: Final = re.compile(rf"{CODE_MARK}([A-Z]\w+)")
+_RAISED: Final = re.compile(r"^(?P<kind>[A-Za-z_][\w.]*): (?P<message>.*)$")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -111,3 +123,32 @@ def _find_state(pod: Pod) -> Mapping[str, Any]:
     containers = pod.get("status", {}).get("containerStatuses") or [{}]
     state: Mapping[str, Any] = containers[0].get("state", {})
     return state
+
+
+def find_failure_in_log(lines: Sequence[str]) -> StepFailure:
+    """Return why a step failed, and whether a retry would fail in the same way."""
+    is_permanent = any(line.startswith(f"{NOT_RETRIED}: ") for line in lines)
+    return replace(_find_cause(lines), is_permanent=is_permanent)
+
+
+def _find_cause(lines: Sequence[str]) -> StepFailure:
+    problem = next((line.strip() for line in reversed(lines) if POD_MARK in line), "")
+    if problem:
+        return StepFailure(problem.partition(POD_MARK)[2], code="PodFailed")
+    if (raised := _find_last_exception(lines)) is not None:
+        codes = [found[1] for line in lines if (found := _CODE.fullmatch(line.strip()))]
+        return explain_exception(*raised, CodedError(code=codes[-1]).to_dict() if codes else None)
+    return explain_kill(next((line.strip() for line in reversed(lines) if line.strip()), ""))
+
+
+def _find_last_exception(lines: Sequence[str]) -> tuple[str, str] | None:
+    starts = [number for number, line in enumerate(lines) if line.strip() == _TRACEBACK]
+    if not starts:
+        return None
+    margin = len(lines[starts[-1]]) - len(lines[starts[-1]].lstrip())
+    body = [line[margin:].rstrip() for line in lines[starts[-1] + 1 :]]
+    for number, line in enumerate(body):
+        # Stack frames are indented, so the first unindented line is the error.
+        if (found := _RAISED.match(line)) is not None:
+            return found["kind"], "\n".join([found["message"], *body[number + 1 :]])
+    return None

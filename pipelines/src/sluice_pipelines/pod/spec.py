@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from sluice_components.errors import ProjectError
 
-from sluice_pipelines.kubernetes_config import USER
+from sluice_pipelines.to_kubeflow import USER
 
 Plain = dict[str, Any]
 

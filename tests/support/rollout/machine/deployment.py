@@ -14,7 +14,7 @@ from sluice_core.tally import TallyQuery
 from sluice_core.types import Action, ActionVerb, Difference, Routes, SignOff
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint, parse_status
 from sluice_operator.controller.status import StatusView
-from sluice_operator.rollout.acceptance import list_keys, list_trade_offs
+from sluice_operator.rollout.findings import list_keys, list_trade_offs
 from sluice_operator.rollout.reconcile import DesiredState, Memory, Reconciliation, reconcile
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.users import format_rollout_id

@@ -21,9 +21,9 @@ from sluice import Client, SluiceError
 from sluice.services.backup.buckets import BucketStore
 from sluice.services.backup.catalog import open_backup
 from sluice.services.backup.manifest import dump_manifest, parse_manifest
-from sluice.services.backup.procedure import create_backup, restore_backup
 from sluice.services.backup.repository import open_repository
 from sluice.services.backup.s3 import Bucket
+from sluice.services.backup.tasks import create_backup, restore_backup
 from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.audit import AuditKind, AuditQuery, list_entries
 from sluice_ledger.audit.log_file import export_pages

@@ -8,12 +8,18 @@ from datetime import UTC, datetime
 
 import pytest
 from botocore.exceptions import ClientError
-from sluice.services.backup.catalog import Backup, Entry, State, list_backups, list_expired
+from sluice.services.backup.catalog import (
+    Backup,
+    Entry,
+    State,
+    Verification,
+    list_backups,
+    list_expired,
+)
 from sluice.services.backup.errors import BackupError
-from sluice.services.backup.procedure import create_backup, expire_backups
 from sluice.services.backup.repository import BucketRepository
 from sluice.services.backup.s3 import PART_MIB, Bucket, compute_part_size
-from sluice.services.backup.verification_record import Verification
+from sluice.services.backup.tasks import create_backup, expire_backups
 from support.messages import raises
 
 NOW = datetime(2026, 3, 9, tzinfo=UTC)

@@ -5,7 +5,7 @@ from itertools import cycle
 from types import SimpleNamespace
 
 import pytest
-from sluice.services.backup.pooler import is_session_shared
+from sluice.services.backup.postgres_tools import is_session_shared
 
 
 def connect(processes, announced=0):

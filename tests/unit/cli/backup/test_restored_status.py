@@ -1,7 +1,7 @@
 """A restore gives no traffic to an unproven revision, in any phase of the saved rollout."""
 
 import pytest
-from sluice.services.backup.restored_status import build_deployment_status, build_training_status
+from sluice.services.backup.cluster import build_deployment_status, build_training_status
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.message import get_code
 from sluice_core.phase import Outcome, Phase

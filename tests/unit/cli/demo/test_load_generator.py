@@ -7,8 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from sluice.services.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator
-from sluice.services.demo.requests import Request
+from sluice.services.demo.load_generator import MAX_IN_FLIGHT, LoadGenerator, Request
 from sluice.services.demo.scenario import Traffic
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger

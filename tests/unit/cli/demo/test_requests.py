@@ -4,7 +4,7 @@ import json
 
 import pandas as pd
 import pytest
-from sluice.services.demo.requests import build_requests
+from sluice.services.demo.load_generator import build_requests
 from sluice.services.demo.scenario import Traffic
 
 PLAN = Traffic.model_validate(

@@ -8,13 +8,13 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from sluice.services.demo.scenario import DemoScenario
-from sluice.services.demo.workspace import (
+from sluice.services.demo.run import (
     SHOWN_LINES,
     copy_project,
     prepare_data,
     reserve_folder_and_port,
 )
+from sluice.services.demo.scenario import DemoScenario
 from sluice_core.errors import PortTakenError
 from sluice_kube.errors import ExternalError
 from sluice_operator.backend.local.free_ports import PortPool
@@ -27,7 +27,7 @@ FLIGHTS = Path(__file__).parents[4] / "examples" / "flights"
 PLAYER = """
     import sys
     from pathlib import Path
-    from sluice.services.demo.workspace import reserve_folder_and_port
+    from sluice.services.demo.run import reserve_folder_and_port
     with reserve_folder_and_port(Path(sys.argv[1]), int(sys.argv[2])):
         print("reserved", flush=True)
         sys.stdin.read()

@@ -4,7 +4,7 @@ from typing import Any
 
 from sluice.services.doctor.prometheus import check_prometheus
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice_operator.evidence.prometheus.metric_names import AGENT_REQUESTS
+from sluice_operator.evidence.prometheus.queries import AGENT_REQUESTS
 from support.kube.canned_api import (
     APPS,
     NAMESPACED,

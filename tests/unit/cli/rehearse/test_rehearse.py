@@ -12,10 +12,9 @@ from pathlib import Path
 
 import pytest
 from sluice.services.messages.durations import format_seconds
-from sluice.services.rehearse.advice import needs_more_runs
 from sluice.services.rehearse.candidate import SimulatedCandidate, parse_candidates
 from sluice.services.rehearse.parallel import derive_seed
-from sluice.services.rehearse.statistics import Proportion, TrialStatistics
+from sluice.services.rehearse.report import Proportion, TrialStatistics, needs_more_runs
 from sluice_core.errors import SpecError
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.trial import RolloutResult, TrialOutcome

@@ -33,7 +33,7 @@ from sklearn.preprocessing import (
 )
 from sklearn.tree import DecisionTreeRegressor
 from sluice_components.compile import compile_model
-from sluice_components.compile.probes import read_columns
+from sluice_components.compile.stage import read_columns
 from sluice_components.train.columns import build_calendar_steps
 from sluice_package.contract import Contract
 from sluice_package.layout import COMPILED, ONNX_MODEL

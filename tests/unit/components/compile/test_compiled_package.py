@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sluice_components.compile.probes import read_columns
+from sluice_components.compile.stage import read_columns
 from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor

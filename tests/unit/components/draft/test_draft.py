@@ -9,8 +9,8 @@ from datetime import UTC, datetime, timedelta
 import pandas as pd
 import pytest
 from sklearn.metrics import log_loss
-from sluice_components.draft.numeric_times import recognize_times
 from sluice_components.draft.project import draft_project
+from sluice_components.draft.row_time import recognize_times
 from sluice_components.errors import TargetError
 from sluice_components.project.checks import Acceptance
 from sluice_components.project.load import load_project

@@ -15,7 +15,7 @@ from sluice_components.evaluation_report import ChampionResult
 from sluice_components.holdout_predictions import class_texts
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.checks import Champion
-from sluice_features.packaged import identify_view
+from sluice_features.definition import identify_view
 from sluice_package.layout import LINEAGE
 from sluice_package.seal import finish_package
 from support.messages import assert_message

@@ -4,9 +4,9 @@ import numpy as np
 import pandas as pd
 import pytest
 from sluice_components.evaluate.baseline import build_constant, check_baseline
-from sluice_components.evaluate.fairness import check_fairness
 from sluice_components.evaluate.metrics import measure_all
 from sluice_components.evaluate.report import html_report
+from sluice_components.evaluate.slices import check_fairness
 from sluice_components.evaluate.stability import add_noise, check_stability
 from sluice_components.evaluate.stage import EvaluationConfig, evaluate
 from sluice_components.evaluation_report import CheckState

@@ -5,10 +5,9 @@ import pandas as pd
 import pytest
 from sklearn.linear_model import RidgeClassifier
 from sklearn.naive_bayes import GaussianNB
-from sluice_components.evaluate.charts import chart_importances, chart_roc
 from sluice_components.evaluate.curves import roc_curves
 from sluice_components.evaluate.leakage_hints import check_leakage
-from sluice_components.evaluate.plots import confusion_plot
+from sluice_components.evaluate.plots import chart_importances, chart_roc, confusion_plot
 from sluice_components.evaluation_report import CheckState, Importance
 from sluice_components.holdout_predictions import predict_again, predict_holdout, rank_again
 from sluice_components.project.checks import LeakageCheck

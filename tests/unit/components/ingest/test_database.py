@@ -9,7 +9,7 @@ import pytest
 from sluice_components.errors import SecretError, SourceError, StoreUnavailableError
 from sluice_components.ingest import database
 from sluice_components.ingest.fingerprint import content_digests
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, read_source
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.source import Source
 from sqlalchemy.dialects.sqlite.base import SQLiteDialect

@@ -15,8 +15,7 @@ import pyarrow.parquet as pq
 import pytest
 from sluice_components.errors import ContractError, SourceError
 from sluice_components.ingest.folder_tree import would_read
-from sluice_components.ingest.open_source import open_files
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_files, read_source
 from sluice_components.ingest.snapshot import keep_snapshots
 from sluice_components.ingest.stage import build_table
 from sluice_components.project.source import Source

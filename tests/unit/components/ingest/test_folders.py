@@ -11,8 +11,7 @@ from pyarrow.fs import FileInfo, FileType
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import content_digests
 from sluice_components.ingest.folder_tree import FolderTree, would_read
-from sluice_components.ingest.open_source import open_files
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, open_files, read_source
 from sluice_components.ingest.source_file import find_files
 from sluice_components.project.source import Source
 from sluice_components.table.profile import profile_table

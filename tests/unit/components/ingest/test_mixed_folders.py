@@ -9,8 +9,7 @@ import pytest
 from pyarrow import orc
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import SourceError, TargetError
-from sluice_components.ingest.open_source import open_files
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, open_files, read_source
 from sluice_components.project.source import Source
 from support.messages import assert_message, raises
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest import kinds
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, read_source
 from sluice_components.project.source import Source, SourceKind
 from support.data.tables import csv_file, parquet_file
 from support.messages import assert_message, raises

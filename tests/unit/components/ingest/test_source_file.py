@@ -10,7 +10,7 @@ import pyarrow.parquet as pq
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.ingest.fingerprint import content_digests, fingerprint_plain
-from sluice_components.ingest.reader import column_names, read_source
+from sluice_components.ingest.open_source import column_names, read_source
 from sluice_components.ingest.source_file import find_files
 from sluice_components.project.source import Source
 from support.messages import raises

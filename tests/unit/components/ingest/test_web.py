@@ -9,7 +9,7 @@ import pytest
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest import web
 from sluice_components.ingest.http_client import HttpClient
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import read_source
 from sluice_components.project.source import Source
 from support.messages import raises
 

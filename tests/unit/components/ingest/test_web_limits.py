@@ -7,7 +7,7 @@ from http.server import HTTPServer, SimpleHTTPRequestHandler
 
 import pytest
 from sluice_components.errors import SourceError
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import read_source
 from sluice_components.project.source import Source
 
 

@@ -1,7 +1,7 @@
 """A package limits the age of a view's online copy, also if the project states no limit."""
 
 import pytest
-from sluice_components.package.views import describe_views
+from sluice_components.package.stage import describe_views
 from sluice_components.project.load import load_project
 from support.features.projects import PROJECT
 

@@ -22,8 +22,7 @@ from sluice_components.own_code.finder import ModuleFinder
 from sluice_components.own_code.screening import find_secret, screen_logged
 from sluice_package.environment.worker import Worker
 from sluice_package.imported.description import Format, Storage
-from sluice_package.imported.flavours import SourceModel
-from sluice_package.imported.own_modules import OwnModules
+from sluice_package.imported.flavours import OwnModules, SourceModel
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor
 from support.messages import assert_message, raises

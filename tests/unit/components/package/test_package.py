@@ -13,8 +13,8 @@ from sluice_components.environment import source_digest
 from sluice_components.errors import ModelError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import package
+from sluice_package.manifest import verify
 from sluice_package.package import ModelPackage
-from sluice_package.verify import verify
 from support.data.training_rows import trips
 from support.messages import assert_message, raises
 from support.models.package_making import RAW, made, trip_package, trip_project

@@ -12,7 +12,7 @@ from sluice_core.types import GateQuery
 from sluice_ledger.queries import PairLogQuery
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.rollout.anchor_gates import ANCHOR_REVISION
+from sluice_operator.rollout.anchor import ANCHOR_REVISION
 from support.ledger.postgres_server import postgres
 from support.ledger.service import service, token_of
 from support.models.backtests import NEW, OLD, ROWS, train

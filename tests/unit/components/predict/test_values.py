@@ -12,9 +12,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from sluice_components.ingest import database
+from sluice_components.predict.database import choose_names
 from sluice_components.predict.errors import OutputError
 from sluice_components.predict.spellings import CellRestorer
-from sluice_components.predict.table_columns import choose_names
 from sluice_package.schema import Column
 from support.ledger.world import shared_postgres
 from support.messages import assert_message, raises

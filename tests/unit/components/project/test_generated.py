@@ -1,10 +1,9 @@
 import re
 
 from sluice_components.project.config import Project
-from sluice_components.project.json_schema import project_json_schema
 from sluice_components.project.load import load_project
 from sluice_components.project.reference import project_reference
-from sluice_components.project.template import SNIPPETS, commented_template
+from sluice_components.project.template import SNIPPETS, commented_template, project_json_schema
 from support.data.project_texts import write_project
 
 

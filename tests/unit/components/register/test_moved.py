@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry import connect, folder_of, version_by_number
-from sluice_package.verify import verify
+from sluice_package.manifest import verify
 from support.models.package_making import trip_package
 
 pytestmark = pytest.mark.slow

@@ -29,8 +29,7 @@ from sluice_ledger.audit import AuditEntry, AuditQuery, list_entries
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.digest import content_paths, sha256_of_file
-from sluice_package.manifest import manifest_of
-from sluice_package.verify import verify
+from sluice_package.manifest import manifest_of, verify
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 

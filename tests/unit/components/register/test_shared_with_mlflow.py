@@ -14,22 +14,18 @@ from threading import Thread
 import httpx
 import pytest
 from sluice.services.impact.models import read_registry
-from sluice.services.installation.model_registry import (
-    WorkspaceRegistry,
-    build_resolver,
-    tracking_uri,
-)
+from sluice.services.installation.registry import WorkspaceRegistry, build_resolver, tracking_uri
 from sluice_components.errors import RegistrationError
 from sluice_components.evaluate.champion import compare_with_champion
 from sluice_components.evaluate.stage import _find_champion
-from sluice_components.imported.download import download_model
+from sluice_components.imported.files import download_model
 from sluice_components.model_source import _use_registry
 from sluice_components.object_store import CHECKSUMS
 from sluice_components.predict.job import ModelChoice
 from sluice_components.predict.model import open_model
 from sluice_components.project.checks import Champion
+from sluice_components.register.mlflow_run import read_runs
 from sluice_components.register.repair import repair_version
-from sluice_components.register.run_history import read_runs
 from sluice_components.register.stage import RegistryLocation, champion_reference, register
 from sluice_components.registry import Reference, connect, folder_of, version_by_number
 from sluice_components.registry_address import find_addresses, sqlite_file, sqlite_uri
@@ -39,8 +35,8 @@ from sluice_operator.backend.local.model_servers import resolve_path
 from sluice_operator.registry.interface import RegistryRefusedError
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 from sluice_package.errors import PackageError
+from sluice_package.manifest import verify
 from sluice_package.seal import finish_package
-from sluice_package.verify import verify
 from support.cli.command_line import sluice
 from support.models.mlflow_app import mlflow_in_process
 from support.models.package_making import trip_package

@@ -8,8 +8,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from sluice_components.errors import SourceError
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import read_source
+from sluice_components.ingest.open_source import open_source, read_source
 from sluice_components.ingest.stage import build_table
 from sluice_components.project.source import Source
 from sluice_components.table import batches

@@ -14,8 +14,8 @@ from sluice_components.personal import mark_personal
 from sluice_components.project.config import as_parameter
 from sluice_components.project.features import OwnFunction
 from sluice_components.project.load import load_project
+from sluice_package.manifest import verify
 from sluice_package.schema import Column
-from sluice_package.verify import verify
 from support.data.project_texts import changed, write_project
 from support.data.training_rows import FEATURES, estimator, fitted, trips
 from support.messages import raises

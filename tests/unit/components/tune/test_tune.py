@@ -17,8 +17,8 @@ from sluice_components.project.config import as_parameter
 from sluice_components.project.estimator import Candidate, Tune
 from sluice_components.project.features import Features
 from sluice_components.project.metrics import Metric
-from sluice_components.tune.division import divide_search
 from sluice_components.tune.findings import read_findings
+from sluice_components.tune.grid import divide_search
 from sluice_components.tune.proposals import build_proposals
 from sluice_components.tune.search_run import _start_workers
 from sluice_components.tune.stage import run_trials_plain, tune_plain

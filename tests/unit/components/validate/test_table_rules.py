@@ -7,8 +7,7 @@ import pytest
 from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.project.quality import Quality, TableRules
-from sluice_components.validate.report import format_report
-from sluice_components.validate.stage import parse_contract, validate
+from sluice_components.validate.stage import format_report, parse_contract, validate
 from support.data.tables import contract
 from support.messages import assert_message, raises
 

@@ -6,8 +6,7 @@ from sluice_components.ingest.stage import ingest
 from sluice_components.project.config import UNREADABLE
 from sluice_components.project.source import Source
 from sluice_components.validate.pandera_schema import MISSING
-from sluice_components.validate.report import format_report
-from sluice_components.validate.stage import validate
+from sluice_components.validate.stage import format_report, validate
 from support.data.tables import contract, csv_file
 from support.messages import assert_message, raises
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from sluice_ledger.monitoring import GROUP_BUCKETS
-from sluice_monitor.performance.groups import Groups
+from sluice_monitor.performance.dependence import Groups
 from sluice_monitor.performance.scores import score_answers
 from support.monitor.labelled_traffic import Watch, build_reference, draw_classes
 

@@ -1,8 +1,7 @@
 """The defaults for strategies without steps, and their safety."""
 
 import pytest
-from sluice_core.api.default_gates import DEFAULTS, SLO
-from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.defaults import DEFAULTS, SLO, apply_defaults
 from sluice_core.api.load import parse
 from sluice_core.api.v1alpha1 import Comparison, GateRole, OnInconclusive, Spec
 from sluice_core.api.validation.validate import validate_spec

@@ -6,8 +6,15 @@ from typing import Annotated
 import pytest
 from pydantic import Field
 from sluice_core.api.base import ApiModel
-from sluice_core.api.crd import RESOURCES, Resource, build_definition, build_schema
-from sluice_core.api.schema import SchemaError, require_map_keys, structural_schema
+from sluice_core.api.crd import (
+    RESOURCES,
+    Resource,
+    SchemaError,
+    build_definition,
+    build_schema,
+    require_map_keys,
+    structural_schema,
+)
 from support.messages import raises
 
 

@@ -13,13 +13,9 @@ from sluice_kube.errors import (
     SluiceError,
     UnavailableError,
 )
-from sluice_operator.backend.errors import ModelUnknownError, NameTakenError, StorageUnknownError
-from sluice_operator.controller.intervals import PASSING
-from sluice_operator.rollout.engine_failure import (
-    NO_FAILURE,
-    add_engine_failure,
-    build_engine_failure,
-)
+from sluice_operator.backend.interface import ModelUnknownError, NameTakenError, StorageUnknownError
+from sluice_operator.controller.timing import PASSING
+from sluice_operator.rollout.interfaces import NO_FAILURE, add_engine_failure, build_engine_failure
 from sluice_operator.simulation.behaviour import Traffic
 from sluice_operator.simulation.world import World
 from support.messages import assert_message

@@ -14,9 +14,9 @@ from sluice.services.rollouts.view import build_view
 from sluice_core.api.status import GateArrivals
 from sluice_core.phase import Phase
 from sluice_judge.pairs.assessment import assess
-from sluice_operator.controller.arrivals import add_arrivals, find_rate, has_stopped
+from sluice_operator.controller.forecast import add_arrivals, find_rate, has_stopped
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.simulation.pair_log import SimulatedPairs
+from sluice_operator.simulation.shadow import SimulatedPairs
 from support.console.rollouts import QUALITY, start
 from support.console.situations import SLO, create
 from support.local.paired import start_shadow

@@ -4,19 +4,13 @@ import random
 from types import SimpleNamespace
 
 import pytest
-from sluice_core.api.access import RateLimit, RateLimits
-from sluice_core.api.fallback import Fallback
+from sluice_core.api.serving import Fallback, RateLimit, RateLimits
 from sluice_core.errors import SpecError
 from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, SELDON_MODEL
 from sluice_operator.controller.gateway.conditions import LOADED
-from sluice_operator.controller.gateway.delivery import (
-    GatewayPod,
-    parse_named_rollouts,
-)
-from sluice_operator.controller.gateway.gateways import Gateways
+from sluice_operator.controller.gateway.gateways import Gateways, UserWatch
 from sluice_operator.controller.gateway.hosts import HostReader, find_split
-from sluice_operator.controller.gateway.sync import GatewaySync
-from sluice_operator.controller.gateway.user_watch import UserWatch
+from sluice_operator.controller.gateway.sync import GatewayPod, GatewaySync, parse_named_rollouts
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.gateway.cluster_config import build_config
 from sluice_operator.gateway.cluster_routes import HostSettings, build_routes

@@ -15,9 +15,9 @@ from sluice_core.types import Arm, CategoryCounts, LabelSums, Window
 from sluice_judge.drift import MOST_CHARACTERS
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
+from sluice_judge.multi_test import PLACES
 from sluice_judge.segment_evidence import ColumnEvidence, SegmentEvidence
 from sluice_judge.segments import MAX_SEGMENTS
-from sluice_judge.slot import PLACES
 from sluice_judge.update import problem_of, reset_safety, update
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.rollout.status import GateState, Status

@@ -8,7 +8,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 from sluice.services.installation.target import Target
 from sluice.services.monitor.view import read_views
-from sluice_core.api.recording import Recording
+from sluice_core.api.serving import Recording
 from sluice_ledger.dropped import Drop, report_drop
 from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger

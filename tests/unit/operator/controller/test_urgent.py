@@ -1,6 +1,6 @@
 """Which deployments are reconciled urgently during a spike in failures."""
 
-from sluice_operator.controller.urgent import MAX_SUSPECTED, UrgentPasses
+from sluice_operator.controller.workqueue import MAX_SUSPECTED, UrgentPasses
 
 MANY = [("ml", f"model-{number:03d}") for number in range(100)]
 

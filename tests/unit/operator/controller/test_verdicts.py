@@ -13,8 +13,7 @@ from sluice_kube.resources import DEPLOYMENT, LEASE, MODEL_DEPLOYMENT, ROLLOUT_R
 from sluice_ledger.records import Label
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.settings import Settings
-from sluice_operator.controller.verdict.cluster import build_endpoint
-from sluice_operator.controller.verdict.workloads import VERSION_ANNOTATION
+from sluice_operator.controller.verdict.endpoint import VERSION_ANNOTATION, build_endpoint
 from sluice_operator.kube.rbac import CANARY, REPLICA_SET, VERDICT_SECRET
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.reconcile import Intervals

@@ -9,7 +9,7 @@ from sluice_core.api.v1alpha1 import Gate
 from sluice_core.backtest import BACKTEST, Backtest, name_failure
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses
-from sluice_operator.evidence.backtests import read_backtest
+from sluice_operator.evidence.comparison import read_backtest
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.status import GateBacktest, GateState, Pause, PauseReason
 from support.rollout.specs import CANDIDATE, NOW, STABLE, status

@@ -1,7 +1,7 @@
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_operator.evidence.prometheus.increase import Cursor
+from sluice_operator.evidence.prometheus.counters import Cursor
 from support.conditions import count_if
 
 IDS = st.frozensets(st.integers(0, 2**32 - 1).map(lambda number: f"{number:08x}"), max_size=20)

@@ -1,8 +1,8 @@
 import pytest
 from sluice_core.errors import SpecError
 from sluice_core.types import Counters
-from sluice_operator.evidence.prometheus.custom_counters import CustomCounterCursor, parse_counters
-from sluice_operator.evidence.prometheus.increase import Cursor
+from sluice_operator.evidence.prometheus.counters import Cursor
+from sluice_operator.evidence.prometheus.counting import CustomCounterCursor, parse_counters
 from support.messages import raises
 
 AT = 1_795_359_252_194

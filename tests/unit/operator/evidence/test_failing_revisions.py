@@ -5,8 +5,7 @@ from array import array
 import pytest
 from sluice_operator.evidence.prometheus.client import PrometheusClient
 from sluice_operator.evidence.prometheus.counters import CounterGroup, Series
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
-from sluice_operator.evidence.prometheus.queries import ErrorQuery
+from sluice_operator.evidence.prometheus.queries import SELDON_V2, ErrorQuery
 from sluice_operator.evidence.prometheus.sample_cache import find_failing_revisions
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence

@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 from sluice_operator.controller.gateway.gateways import SETTLE
-from sluice_operator.evidence.prometheus.metric_names import (
+from sluice_operator.evidence.prometheus.queries import (
     RUNTIME,
     SELDON_V1,
     SELDON_V2,

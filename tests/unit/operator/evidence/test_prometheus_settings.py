@@ -8,7 +8,7 @@ import pytest
 from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import settings_of
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import SELDON_V2
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.messages import assert_message, raises
 from support.prometheus.asking import ask

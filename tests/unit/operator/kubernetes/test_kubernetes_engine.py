@@ -4,8 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.autoscaling import Autoscaling
 from sluice_core.api.backends import name_server
+from sluice_core.api.serving import Autoscaling
 from sluice_core.api.v1alpha1 import Backend
 from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic

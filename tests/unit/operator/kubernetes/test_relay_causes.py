@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 import httpx
 import pytest
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.relays import read_cause
+from sluice_operator.evidence.prometheus.server_facts import read_cause
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 
 TIMES = {"refused": "10.25", "HTTP 404": "30.5", "timeout": "20"}

@@ -8,8 +8,8 @@ from sluice_core.types import Observation, ServingStatus
 from sluice_kube.errors import ConflictError, ForbiddenError
 from sluice_kube.resources import CONFIG_MAP
 from sluice_operator.controller.event_handler import EventHandler
-from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import HostReader
+from sluice_operator.controller.gateway.sync import Delivery
 from sluice_operator.controller.pending_actions import PendingActions
 from sluice_operator.controller.server_watch import ServerWatch
 from sluice_operator.controller.workqueue import WorkQueue

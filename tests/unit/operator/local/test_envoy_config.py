@@ -8,8 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from sluice_core.types import Routes
 from sluice_operator.backend.local import envoy_config
-from sluice_operator.backend.local.envoy import Envoy
-from sluice_operator.backend.local.envoy_admin import parse_clusters, parse_routes, parse_stats
+from sluice_operator.backend.local.envoy import Envoy, parse_clusters, parse_routes, parse_stats
 from sluice_operator.gateway.access import build_filter_files
 from support.messages import assert_message
 

@@ -12,8 +12,7 @@ from contextlib import closing, suppress
 import psutil
 import pytest
 from sluice.services.installation.local import control as local
-from sluice_core.local.exit_watch import watch_exit
-from sluice_core.local.process import Process
+from sluice_core.local.process import Process, watch_exit
 from support.eventually import eventually
 from support.portable import each_system  # noqa: F401
 

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import httpx
 from sluice_operator.backend.local.model_servers import ModelServer, ModelServerConfig
-from sluice_operator.rollout.interface_changes import find_input_changes
+from sluice_operator.rollout.model_interface import find_input_changes
 from sluice_package.contract import Contract
 from sluice_package.layout import CONTRACT
 from sluice_package.schema import Column, Schema

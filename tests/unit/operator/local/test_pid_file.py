@@ -2,8 +2,7 @@
 
 import shutil
 
-from sluice_core.local.pid_file import read_pid_file
-from sluice_core.local.process import Process
+from sluice_core.local.process import Process, read_pid_file
 
 
 def test_a_copied_or_outdated_file_names_no_process(tmp_path):

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 from sluice_core.local.cpu_usage import CpuActivity
-from sluice_core.local.pid_file import read_pid_file
-from sluice_core.local.process import Process
+from sluice_core.local.process import Process, read_pid_file
 from sluice_operator.backend.local.supervisor import (
     MISSES_HUNG,
     MISSES_LOST,

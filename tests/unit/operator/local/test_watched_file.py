@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 from sluice_core.errors import ServingEngineError
-from sluice_operator.backend.local.watched_file import write_watched_json
+from sluice_operator.backend.local.envoy import write_watched_json
 from support.messages import raises
 from support.portable import each_system  # noqa: F401
 

@@ -18,7 +18,7 @@ from sluice_operator.controller import journal, recorder
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
-from sluice_operator.simulation.pair_log import SimulatedPairLog
+from sluice_operator.simulation.shadow import SimulatedPairLog
 from sluice_operator.simulation.world import World
 from support.local.audited import AuditedLaptop
 from support.local.simulated import NAME, TICK, uri

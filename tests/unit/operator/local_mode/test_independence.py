@@ -15,7 +15,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.trainers import build_stated_event
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.lock import hold_lock
-from sluice_operator.rollout.acceptance import list_keys
+from sluice_operator.rollout.findings import list_keys
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS
 from support.local.audited import AuditedLaptop

@@ -27,7 +27,7 @@ from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.rollout.queries import build_queries
-from sluice_operator.simulation.pair_log import SimulatedPairLog
+from sluice_operator.simulation.shadow import SimulatedPairLog
 from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world

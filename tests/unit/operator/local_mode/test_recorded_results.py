@@ -17,8 +17,8 @@ from sluice.services.history.explain import (
 )
 from sluice.services.history.source import ReplayedAttempt
 from sluice.services.installation.target import Target
+from sluice.services.rollout_page.page import write_report
 from sluice.services.rollout_page.record import explain_moment, read_record, refine_record
-from sluice.services.rollout_page.report import write_report
 from sluice_core.phase import Phase
 from sluice_core.rules_version import CURRENT_RULES
 from sluice_core.types import ActionVerb

@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
-from sluice.services.rollout_page.report import write_report
+from sluice.services.rollout_page.page import write_report
 from sluice_cli.history import print_decisions
 from sluice_cli.rollout_view import render_rollout
 from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS

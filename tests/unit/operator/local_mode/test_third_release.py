@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from sluice.services.history.verify_record import find_mismatches
+from sluice.services.history.source import find_mismatches
 from sluice.services.installation.home import open_home
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.phase import Phase

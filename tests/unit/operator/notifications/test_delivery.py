@@ -20,9 +20,9 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.label_health import report_import
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.controller.intervals import PollIntervals
 from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
 from sluice_operator.controller.recording import RecordingSync
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.notifications.events import Transition, build_notifications

@@ -11,8 +11,7 @@ from sluice.services.history.outcome import describe_proven_safety
 from sluice.services.history.source import ReplayedAttempt
 from sluice.services.rollout_page.charts import find_unit
 from sluice.services.rollouts.gate_line import describe_gate
-from sluice.services.rollouts.hypotheses import describe_harm
-from sluice.services.rollouts.verdict_wording import describe_verdicts
+from sluice.services.rollouts.hypotheses import describe_harm, describe_verdicts
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.tally import Unpaired

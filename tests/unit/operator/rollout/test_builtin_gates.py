@@ -4,8 +4,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.default_gates import FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.defaults import apply_defaults
+from sluice_core.api.defaults import FAMILY_ALPHA, apply_defaults, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_core.phase import Phase

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from sluice_core.types import ActionVerb
 from sluice_ledger.url import open_ledger
-from sluice_operator.controller.gate_progress import add_waits
+from sluice_operator.controller.forecast import add_waits
 from sluice_operator.rollout.quality import assess_quality
 from support.rollout.backtests import BINARY, BacktestRollout, build_rows, draw_rows
 from support.rollout.pairs import ACCURACY, DAY, HOUR, Rollout, build_pairs, delay

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from sluice.services.history.verify_record import find_mismatch
+from sluice.services.history.source import find_mismatch
 from sluice_core.message import Message, get_code
 from sluice_core.phase import Phase
 from sluice_operator.controller.journal import JournalEncoder

@@ -3,12 +3,13 @@
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_operator.rollout.interface_changes import (
+from sluice_operator.rollout.model_interface import (
+    InputInterface,
+    ModelInterface,
     find_input_changes,
     find_output_changes,
     shares_labels,
 )
-from sluice_operator.rollout.model_interface import InputInterface, ModelInterface
 from sluice_package.contract import Contract
 from sluice_package.interface import describe_interface
 from sluice_package.profile import profile_frame

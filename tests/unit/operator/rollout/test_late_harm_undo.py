@@ -11,7 +11,7 @@ from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.rollout.conditions import build_attempt_conditions
 from sluice_operator.rollout.decide import decide
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.simulation.pair_log import SimulatedPairLog
+from sluice_operator.simulation.shadow import SimulatedPairLog
 from support.rollout.pairs import (
     ACCURACY,
     CLASSIFY,

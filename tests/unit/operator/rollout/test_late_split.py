@@ -8,7 +8,7 @@ from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import SPLIT_PARTS, ActionVerb, Arm, Cohort, Window
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.late_split import add_split_windows, build_split_queries
+from sluice_operator.rollout.follow_up import add_split_windows, build_split_queries
 from sluice_operator.simulation.shadow import ShadowRollout
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world

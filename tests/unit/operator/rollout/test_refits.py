@@ -13,8 +13,7 @@ from sluice_core.types import ActionVerb, Arm, Window
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.quality import assess_quality
-from sluice_operator.simulation.pair_log import SimulatedPairs
-from sluice_operator.simulation.shadow import ShadowRollout
+from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 from support.rollout.backtests import ACCURACY, BINARY, to_classes
 
 HOUR, DAY = 3600, 86_400

@@ -5,9 +5,9 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from sluice.services.rollouts.gate_line import describe_gate
-from sluice_judge.pairs.review_plan import estimate_review_labels
+from sluice_judge.pairs.review_update import estimate_review_labels
 from sluice_judge.verdict import estimate_effect
-from sluice_operator.controller.gate_progress import add_waits
+from sluice_operator.controller.forecast import add_waits
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.quality import assess_quality
 from sluice_operator.simulation.shadow import ShadowRollout

@@ -9,9 +9,9 @@ from sluice_core.api.v1alpha1 import Rollback
 from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.tally import Unpaired
 from sluice_core.types import Action, ActionVerb
-from sluice_operator.controller.trade_off_approvals import track_trade_off
-from sluice_operator.rollout.acceptance import lacks_approval
+from sluice_operator.controller.assessor import track_trade_off
 from sluice_operator.rollout.decide import decide
+from sluice_operator.rollout.findings import lacks_approval
 from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.simulation import shadow
 from sluice_operator.simulation.behaviour import Behaviour

@@ -13,7 +13,7 @@ from sluice_core.types import Action, ActionVerb
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.server_limits import describe_exposure
-from sluice_operator.evidence.class_coverage import describe_gap
+from sluice_operator.evidence.label_checks import describe_gap
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.queries import build_queries

@@ -4,13 +4,13 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.default_gates import sum_guardrail_alpha
+from sluice_core.api.defaults import sum_guardrail_alpha
 from sluice_core.api.metric import Metric
 from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb, Arm, Verdict, Window
 from sluice_judge.gates import fill_gate
 from sluice_judge.update import update
-from sluice_operator.controller.gate_progress import add_waits
+from sluice_operator.controller.forecast import add_waits
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.builtin_gates import ALPHA, add_builtin_gates
 from sluice_operator.rollout.decide import decide

@@ -4,7 +4,7 @@ import random
 from dataclasses import replace
 
 import pytest
-from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.serving import Autoscaling
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import (
     AUTOSCALER,

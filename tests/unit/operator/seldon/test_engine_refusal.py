@@ -4,7 +4,7 @@ import pytest
 from sluice_core.types import DesiredTraffic
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
-from sluice_operator.backend.errors import ModelUnknownError, NameTakenError, StorageUnknownError
+from sluice_operator.backend.interface import ModelUnknownError, NameTakenError, StorageUnknownError
 from support.kube.faults import FaultPlan, FaultyCluster
 from support.messages import assert_message
 from support.seldon.states import Manner

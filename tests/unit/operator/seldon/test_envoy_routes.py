@@ -9,7 +9,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from sluice_core.types import Routes
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.envoy_routes import EnvoyRoutes
 from sluice_operator.backend.target import DeploymentTarget
 from support.eventually import eventually

@@ -4,7 +4,7 @@ import copy
 
 import pytest
 from sluice_core.types import Routes
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.istio import parse_routes
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO
 from support.seldon_one.operator import virtual_service

@@ -4,7 +4,7 @@ import httpx
 import pytest
 from sluice_core.types import Revision
 from sluice_kube.errors import SluiceError
-from sluice_operator.backend.errors import ModelUnknownError, StorageUnknownError
+from sluice_operator.backend.interface import ModelUnknownError, StorageUnknownError
 from sluice_operator.backend.model_uri import (
     ModelUriResolver,
     parse_registry_uri,

@@ -5,7 +5,7 @@ import json
 
 import pytest
 from sluice_core.types import Routes
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.route_table import RouteTable, merge_tables
 from support.messages import assert_message, raises
 from support.seldon.dump import data, dump, mirror_for, mirrors, routes_for

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.serving import Autoscaling
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER, STATEFUL_SET

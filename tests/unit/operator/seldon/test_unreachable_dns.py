@@ -7,9 +7,9 @@ from dataclasses import dataclass, field, replace
 
 import pytest
 from sluice_core.types import DesiredTraffic
-from sluice_operator.backend.errors import RouterError
-from sluice_operator.backend.seldon import envoy_addresses
-from sluice_operator.backend.seldon.envoy_addresses import LOOKUP_SECONDS, EnvoyAddresses
+from sluice_operator.backend.interface import RouterError
+from sluice_operator.backend.seldon import envoy_routes
+from sluice_operator.backend.seldon.envoy_routes import LOOKUP_SECONDS, EnvoyAddresses
 from support.eventually import eventually
 from support.seldon.world import DEPLOYMENT, ONE, TWO, SeldonWorld, only
 
@@ -75,7 +75,7 @@ def test_known_addresses_are_used_until_a_repeated_lookup_returns(dns):
 
 
 def test_a_first_lookup_that_blocks_is_an_error(dns, monkeypatch):
-    monkeypatch.setattr(envoy_addresses, "LOOKUP_SECONDS", 0.01)
+    monkeypatch.setattr(envoy_routes, "LOOKUP_SECONDS", 0.01)
     dns.result = None
     with pytest.raises(RouterError) as error:
         dns.open().resolve()
@@ -84,7 +84,7 @@ def test_a_first_lookup_that_blocks_is_an_error(dns, monkeypatch):
 
 
 def test_addresses_outlast_a_dns_failure_but_not_their_name(dns, monkeypatch):
-    monkeypatch.setattr(envoy_addresses, "REFRESH_SECONDS", None)
+    monkeypatch.setattr(envoy_routes, "REFRESH_SECONDS", None)
     addresses = dns.open()
     known = addresses.resolve()
     dns.result, dns.now = socket.gaierror(socket.EAI_AGAIN, "timed out"), 1.0

@@ -8,8 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from securesystemslib.dsse import Envelope as TheirEnvelope
 from securesystemslib.signer import CryptoSigner, SSlibKey
 from sluice_core.signing.envelope import PAYLOAD_TYPE, Signer
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PrivateKey
+from sluice_core.signing.keys import PrivateKey, SigningError
 from sluice_core.signing.stage import parse_statement
 from support.messages import raises
 from support.signing import NOW, attest_stage

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.rolloutrun import MAX_CHECKPOINT
-from sluice_core.api.stream import MAX_REPLICAS
+from sluice_core.api.serving import MAX_REPLICAS
 from sluice_core.api.v1alpha1 import Gate as GateSpec
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import Arm, GateQuery, Verdict, Window
@@ -23,9 +23,8 @@ from sluice_operator.evidence.envoy import LAUNCH, EnvoyStats, window_from_stats
 from sluice_operator.gateway.users import EDGES_MS
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.streams.combined import CombinedEvidence
-from sluice_operator.streams.counters import MAX_ABSENT
 from sluice_operator.streams.evidence import RecordEvidence
-from sluice_operator.streams.health import Reading
+from sluice_operator.streams.report import MAX_ABSENT, Reading
 from support.operator.stream_process import StreamProcess
 
 STABLE, CANDIDATE, ROLLOUT = "m-old", "m-new", "m-new_2"

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from sluice_core.api.load import parse
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic, Outage, Routes, ServingStatus
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
@@ -17,7 +17,7 @@ from sluice_operator.kube.cache import Key, ObjectCache
 from sluice_operator.rollout.conditions import Condition
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.revision import build_revision
-from sluice_operator.streams.clients import STILL_SCORING, add_stream
+from sluice_operator.streams.combined import STILL_SCORING, add_stream
 from sluice_operator.streams.watch import Replica, Replicas, StreamIntervals, StreamWatch
 from support.admission.objects import deployment
 from support.operator.stream_process import StreamProcess

@@ -1,6 +1,6 @@
 """How the operator finds the Pods of a stream."""
 
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_kube.resources import DEPLOYMENT, POD
 from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
 from sluice_operator.streams.workload import CONTAINER, ClusterStreams

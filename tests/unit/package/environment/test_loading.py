@@ -21,7 +21,7 @@ from sluice_package.predictor import NoAnswerError, load_predictor
 from sluice_package.seal import seal
 from sluice_package.trial import run_trial, try_package
 from sluice_serving.errors import ModelTimeoutError
-from sluice_serving.model_threads import ModelThreads
+from sluice_serving.scheduler import ModelThreads
 from sluice_serving.served_model import ServedModel
 from support.cli.command_line import sluice as run
 from support.data.archives import extract_archive

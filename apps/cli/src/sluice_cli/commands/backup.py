@@ -5,8 +5,7 @@ from typing import Annotated
 
 import typer
 from sluice.services import defaults
-from sluice.services.backup.part import Part
-from sluice.services.backup.verify_method import Method
+from sluice.services.backup.choices import Method, Part
 
 from sluice_cli.options import Output, OutputOption
 

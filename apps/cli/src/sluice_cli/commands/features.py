@@ -132,7 +132,7 @@ def fill(  # noqa: PLR0913, PLR0917 - the command's options
         rebuild=rebuild,
     )
     if follow:
-        from sluice.services.features.following import follow_features
+        from sluice.services.features.filling import follow_features
 
         from sluice_cli.backup import exit_on_sigterm
 

@@ -48,7 +48,7 @@ def list_incidents(
 ) -> None:
     """List all incidents, open ones first, if no subcommand is given."""
     if line.invoked_subcommand is None:
-        from sluice_cli.incidents import show_incidents
+        from sluice_cli.monitor import show_incidents
 
         show_incidents(target, deployment, output, only_open=only_open)
         return
@@ -61,7 +61,7 @@ def list_incidents(
 @with_target
 def get(target: Target, name: IncidentArgument, output: OutputOption = Output.TEXT) -> None:
     """Show what caused an incident and what has happened since."""
-    from sluice_cli.incidents import show_incident
+    from sluice_cli.monitor import show_incident
 
     show_incident(target, name, output)
 
@@ -75,7 +75,7 @@ def _add_command(command: str, verb: str, text: str) -> None:
         reason: ReasonOption = "",
         output: OutputOption = Output.TEXT,
     ) -> None:
-        from sluice_cli.incidents import act_on_incident
+        from sluice_cli.monitor import act_on_incident
 
         act_on_incident(target, name, verb, reason, output)
 

@@ -48,8 +48,7 @@ def list_rows(
     """
     from rich.table import Table
     from rich.text import Text
-    from sluice.services.review.listing import Listing
-    from sluice.services.review.queue import open_queue
+    from sluice.services.review.queue import Listing, open_queue
 
     from sluice_cli.output import console, print_json, print_text
 
@@ -80,7 +79,7 @@ def label(
 ) -> None:
     """Serve a local web page for labelling rows one at a time, until Ctrl-C."""
     from sluice.services.review.queue import find_login, open_queue
-    from sluice_console.labelling import serve_labelling
+    from sluice_console.server import serve_labelling
 
     from sluice_cli.output import print_text
 

@@ -7,13 +7,13 @@ from typing import Final, Literal
 
 from fastapi import APIRouter, Response
 from sluice.services.approvals import comparison
-from sluice.services.approvals.backtests import describe_backtests
 from sluice.services.approvals.decisions import (
     check_digests,
     is_recorded,
     parse_intent,
     record_decision,
 )
+from sluice.services.approvals.evidence import describe_backtests
 from sluice.services.approvals.sheet import (
     VIEW_APPROVALS,
     Choice,
@@ -23,7 +23,7 @@ from sluice.services.approvals.sheet import (
 )
 from sluice.services.installation.access import VIEW_DEPLOYMENTS
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 
 from sluice_console.problems import Problem, RefusalError, describe_error, try_backend
 from sluice_console.rendering import build_link

@@ -8,13 +8,15 @@ from typing import Annotated, Final
 
 from fastapi import APIRouter, Query, Response
 from sluice.services.audit_trail.browsing import READ_AUDIT_LOG, archive_dossier, confine
-from sluice.services.audit_trail.releases import Version, add_logged_past, read_releases
-from sluice.services.audit_trail.version_metrics import (
+from sluice.services.audit_trail.releases import (
+    Version,
     VersionMetrics,
+    add_logged_past,
     find_logged_metrics,
     list_metric_names,
     list_versions,
     read_registry_metrics,
+    read_releases,
 )
 from sluice.services.audit_trail.wording import Wording
 from sluice.services.installation.access import VIEW_DEPLOYMENTS

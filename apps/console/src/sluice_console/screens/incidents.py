@@ -5,7 +5,7 @@ from http import HTTPStatus
 from typing import Annotated, Final, Literal
 
 from fastapi import APIRouter, Query, Response
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import Listener, listen
 from sluice.services.monitor import incidents
 from sluice.services.monitor.objects import StaleRequestError

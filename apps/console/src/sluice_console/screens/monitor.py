@@ -5,7 +5,7 @@ from http import HTTPStatus
 from fastapi import APIRouter, Response
 from sluice.services.installation.access import VIEW_DEPLOYMENTS
 from sluice.services.installation.choice import choose_installation
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.monitor import retraining
 from sluice.services.monitor.objects import StaleRequestError
 from sluice.services.monitor.report import HELPERS, collect_findings

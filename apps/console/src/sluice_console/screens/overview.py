@@ -5,9 +5,8 @@ from functools import partial
 from typing import Final
 
 from fastapi import APIRouter, Response
-from sluice.services.demo.workspace import is_demo_running
-from sluice.services.installation.access import LIST_DEPLOYMENTS
-from sluice.services.installation.kept_lists import MIN_OBJECTS
+from sluice.services.demo.run import is_demo_running
+from sluice.services.installation.access import LIST_DEPLOYMENTS, MIN_OBJECTS
 from sluice.services.overview.attention import Finding
 from sluice.services.overview.listing import read_overview
 

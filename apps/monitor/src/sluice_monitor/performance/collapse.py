@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 from scipy.special import betainc, betaincinv, expit, logit, stdtr
-from sluice_package.holdout_measures import Kind
+from sluice_package.holdout import Kind
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
 

@@ -9,7 +9,7 @@ from typing import Final
 import numpy as np
 from pydantic import BaseModel, ConfigDict, Field
 from sluice_ledger.records import ArmOutcomes
-from sluice_package.holdout_measures import Kind
+from sluice_package.holdout import Kind
 from sluice_package.objective import Goal, Objective
 from sluice_package.reference import Reference
 from sluice_package.variation import DAY

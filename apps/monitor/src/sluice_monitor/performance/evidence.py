@@ -24,7 +24,7 @@ from sluice_monitor.performance.alarm import (
     select_alarming,
     share_variance,
 )
-from sluice_monitor.performance.groups import Groups
+from sluice_monitor.performance.dependence import Groups
 from sluice_monitor.performance.history import MIN_ROWS, History
 from sluice_monitor.performance.replays import Replays
 from sluice_monitor.performance.scores import (
@@ -38,7 +38,7 @@ from sluice_monitor.performance.scores import (
     VARIANCE,
     select_tested,
 )
-from sluice_monitor.terms import PACKAGE, Terms
+from sluice_monitor.wording import PACKAGE, Terms
 
 DECAY_SHARE: Final = 0.2
 LABEL_SHIFT_SHARE: Final = 0.1

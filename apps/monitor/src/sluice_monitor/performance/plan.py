@@ -8,8 +8,7 @@ import numpy as np
 from sluice_core.loss import RowLoss, is_valid
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_package.bins import CategoryBins
-from sluice_package.holdout import HoldoutPerformance
-from sluice_package.holdout_measures import Kind, LabelledRows, Measure
+from sluice_package.holdout import HoldoutPerformance, Kind, LabelledRows, Measure
 from sluice_package.objective import Goal, Objective, choose_positive, infer_goal
 from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats

@@ -7,7 +7,7 @@ from typing import Any, Final
 import numpy as np
 from scipy.special import betaincinv, ndtr, ndtri
 from sluice_core.api.modelmonitor import FigureStatus
-from sluice_package.holdout_measures import Kind, Measure
+from sluice_package.holdout import Kind, Measure
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
 
@@ -34,7 +34,7 @@ from sluice_monitor.performance.plan import (
     PRODUCTS,
     ROWS,
 )
-from sluice_monitor.terms import Terms
+from sluice_monitor.wording import Terms
 
 MAX_CHANGE: Final = 100
 """The reported size of a change whose denominator is zero."""

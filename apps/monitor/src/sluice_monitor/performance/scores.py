@@ -7,8 +7,7 @@ from typing import Final, NamedTuple
 import numpy as np
 from sluice_base.labels import parse_number
 from sluice_ledger.monitoring import LabelledAnswer
-from sluice_package.holdout import MAX_CLASSES, Calibration, Places
-from sluice_package.holdout_measures import compute_error_losses
+from sluice_package.holdout import MAX_CLASSES, Calibration, Places, compute_error_losses
 from sluice_package.reference import Reference
 from sluice_package.shares import Floats
 

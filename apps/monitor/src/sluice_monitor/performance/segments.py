@@ -18,7 +18,6 @@ from sluice_ledger.segments import ABSENT, MISSING, OTHER, build_segment_key
 from sluice_package.reference import Reference
 from sluice_package.segments import SegmentPerformance
 
-from sluice_monitor.drift_message import format_names
 from sluice_monitor.finding import Finding
 from sluice_monitor.performance import scores
 from sluice_monitor.performance.alarm import (
@@ -33,6 +32,7 @@ from sluice_monitor.performance.alarm import (
 )
 from sluice_monitor.performance.evidence import Evidence
 from sluice_monitor.performance.history import INTERVAL_ERRORS, MIN_ROWS, History
+from sluice_monitor.wording import format_names
 
 MAX_COLUMNS: Final = 10
 """Bounds the size of a checkpoint. Protected columns come first."""

@@ -6,6 +6,7 @@ for guessing whatever the base rate is, so neither a storm nor a small hold-out 
 Source: Woolf (1955), for the variance of a log odds ratio.
 """
 
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
@@ -13,7 +14,12 @@ from typing import Final
 import numpy as np
 from scipy.special import logsumexp, ndtri
 from sluice_core.api.modelmonitor import Signal
+from sluice_ledger.monitoring import LabelledAnswer
+from sluice_package.bins import NumberBins
 from sluice_package.correlation import MEMORY_EXPONENT, count_periods, find_starts
+from sluice_package.holdout import OUTCOMES, HoldoutPerformance, Kind
+from sluice_package.objective import Goal, Objective
+from sluice_package.reference import PREDICTION, Reference
 from sluice_package.shares import Floats
 from sluice_package.variation import DAY
 
@@ -28,7 +34,7 @@ from sluice_monitor.performance.alarm import (
     select_alarming,
 )
 from sluice_monitor.performance.history import MIN_ROWS, ROUNDING, History
-from sluice_monitor.performance.split import Split, measure_skill
+from sluice_monitor.performance.scores import parse_amount
 
 LIMIT_RANGE: Final = (0.2, 1.0)
 """Skill must be proven below half of the hold-out's, which is clipped to this range."""
@@ -52,6 +58,102 @@ MIN_DAY_ROWS: Final = 3
 HEALTHY_FACTOR: Final = 1.5
 """A healthy day's mean skill as a multiple of the limit, which is less than the hold-out's."""
 CLEAR_ERRORS: Final = 2
+
+USUAL_SKILL: Final = 2.0
+"""The skill that is assumed, with a variance of 1, as far as a small hold-out leaves it open."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Split:
+    """Defines which labels are positive, and which predictions flag a row as positive."""
+
+    subject: str = ""
+    """The positive class. Empty for a regression."""
+    limit: float | None = None
+    """The probability or number above which a row is flagged. None uses the predicted class."""
+    skill: float
+    """The skill that the hold-out suggests."""
+
+    def count(self, answers: Sequence[LabelledAnswer]) -> Floats:
+        """Return 1 for each usable row, then whether it is a hit, miss, false flag or none."""
+        if not self.subject:
+            pairs = [(parse_amount(one.label), parse_amount(one.prediction)) for one in answers]
+            numbers = np.array(pairs)
+            (truth, flags), is_used = self.limit < numbers.T, np.isfinite(numbers).all(axis=1)
+        else:
+            names = np.array([(one.label, one.prediction) for one in answers], dtype=object)
+            truth, flags = np.equal(names.T, self.subject)
+            is_used = np.ones(len(answers), dtype=bool)
+        if self.subject and self.limit is not None:
+            stated = np.array([one.confidence for one in answers], dtype=np.float64)
+            flags, is_used = np.where(flags, stated, 1 - stated) > self.limit, stated > 0
+        cells = np.eye(4)[2 * ~truth + ~flags]
+        return np.column_stack([is_used, cells * is_used[:, None]])
+
+    def describe(self, table: Floats) -> str:
+        """Describe how often positives and other rows were flagged."""
+        hits, misses, false, rest = table
+        if not self.subject:
+            said, which = f"over {self.limit:.4g}", "with such a label"
+        else:
+            likely = "" if self.limit is None else f"a probability over {self.limit:.2g} of "
+            said, which = f"{likely}{self.subject!r}", "of that class"
+        return (
+            f"it predicted {said} for {hits / max(hits + misses, 1):.1%} of the latest"
+            f" {hits + misses:,.0f} rows {which}, and for {false / max(false + rest, 1):.1%} of"
+            " the others"
+        )
+
+
+def choose_split(reference: Reference, objective: Objective) -> Split | None:
+    """Return a detector's own split, or else one by probability, or else the clearest class."""
+    if (holdout := reference.performance) is None:
+        return None
+    if not reference.contract.classes:
+        bins = reference.answers.get(PREDICTION)
+        return _split_numbers(bins, holdout) if isinstance(bins, NumberBins) else None
+    found = []
+    for subject, limit, table in _list_tables(holdout):
+        skill, error = map(float, _measure_skill(table))
+        is_own = objective.goal is Goal.DETECT and (subject, limit) == (objective.positive, None)
+        assumed = (skill + USUAL_SKILL * error**2) / (1 + error**2)
+        rank = is_own, limit is not None, round(skill / error, 6), -table[:2].sum()
+        found.append((rank, Split(subject=subject, limit=limit, skill=assumed)))
+    return max(found, key=lambda one: one[0])[1] if found else None
+
+
+def _measure_skill(tables: Floats) -> tuple[Floats, Floats]:
+    """Return log odds ratios and their standard errors. The last axis has the four cells."""
+    cells = tables + 1 / 2
+    return np.log(cells) @ np.array([1, -1, -1, 1]), np.sqrt((1 / cells).sum(axis=-1))
+
+
+def _list_tables(holdout: HoldoutPerformance) -> Iterator[tuple[str, float | None, Floats]]:
+    if (known := holdout.calibration) is None:
+        return
+    confusion = np.zeros((known.shape[1],) * 2)
+    for cell, sums in known.sums.items():
+        confusion[cell // known.levels] += sums[OUTCOMES:]
+    for k, name in enumerate(known.classes):
+        hits, positives, flags = confusion[k, k], confusion[:, k].sum(), confusion[k].sum()
+        rest = confusion.sum() - positives - flags + hits
+        yield name, None, np.array([hits, positives - hits, flags - hits, rest])
+    halves = [one for one in holdout.measures if one.kind in {Kind.HIGH, Kind.LOW} and one.rows]
+    if halves[1:] and (subject := halves[0].subject):
+        rows, rates = np.array([(one.rows, one.scale) for one in halves]).T
+        yield subject, halves[0].limit, np.append(rows * rates, rows * (1 - rates))
+
+
+def _split_numbers(bins: NumberBins, holdout: HoldoutPerformance) -> Split:
+    """Split at the median prediction.
+
+    A package has no such table. With normal errors, skill is about 1.5 times the interquartile
+    range of the predictions divided by the mean error. Overfitting lowers it, so this assumes 1.
+    """
+    below = np.cumsum(bins.counts[1:-1]) / max(sum(bins.counts[1:]), 1)
+    low, median, high = np.interp([1 / 4, 1 / 2, 3 / 4], below, bins.edges).tolist()
+    loss = holdout.loss / min(holdout.quantile or 1, 1 - (holdout.quantile or 0))
+    return Split(limit=median, skill=(high - low) / loss if loss else USUAL_SKILL)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -90,7 +192,7 @@ class SkillTest:
         if state.alarm is None or (decay.alarm and not decay.is_minor):
             return decay
         table = select_alarming(self.history, state.alarm).sums.sum(axis=0)[1:]
-        skill, error = measure_skill(table)
+        skill, error = _measure_skill(table)
         how = "little better" if skill > 0 else "worse"
         how = how if abs(skill) > CLEAR_ERRORS * error else "no better"
         return Finding(
@@ -109,7 +211,7 @@ class SkillTest:
         """
         firsts = find_starts(self.history.starts // DAY)
         tables = self.history.merge(firsts).sums[:, 1:]
-        (skills, errors), usual = measure_skill(tables), HEALTHY_FACTOR * self._limit
+        (skills, errors), usual = _measure_skill(tables), HEALTHY_FACTOR * self._limit
         shares = np.vstack([1, FAILURES])
         today = np.count_nonzero(self.overall.history.ends > self.overall.history.ends[0] - DAY)
         errors = errors * np.sqrt(self.design_effects[today - 1])
@@ -129,7 +231,7 @@ class SkillTest:
 
     @cached_property
     def _skills(self) -> tuple[Floats, Floats]:
-        skills, errors = measure_skill(np.cumsum(self.history.sums[:, 1:], axis=0))
+        skills, errors = _measure_skill(np.cumsum(self.history.sums[:, 1:], axis=0))
         return skills, errors * np.sqrt(self.design_effects[self._places])
 
     @cached_property

@@ -9,7 +9,7 @@ from sluice_components.project.config import Project
 from sluice_components.retry import retry
 from sluice_pipelines.errors import KubeflowError, KubeflowNotFoundError, KubeflowUnavailableError
 from sluice_pipelines.kubeflow.client import Kubeflow
-from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
+from sluice_pipelines.kubeflow.run_status import PollSettings, wait_for_run
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.run import require_remote_sources
 from sluice_pipelines.progress import OnProgress

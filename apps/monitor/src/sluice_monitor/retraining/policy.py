@@ -18,9 +18,10 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.text import format_time
 from sluice_pipelines.kubeflow.cron import find_next_time
 
-from sluice_monitor.retraining.runs import ACTIVE_STATES, Run
-from sluice_monitor.retraining.verdict import (
+from sluice_monitor.retraining.runs import (
+    ACTIVE_STATES,
     UNPROVEN,
+    Run,
     find_version,
     has_undecided_model,
     is_replaceable,

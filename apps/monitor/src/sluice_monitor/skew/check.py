@@ -17,9 +17,15 @@ from sluice_package.logged_features import Cell, LoggedLookup, LoggedRow, Logged
 from sluice_package.views import PackagedView
 
 from sluice_monitor.skew.classify import Key, SourceState, find_worst
-from sluice_monitor.skew.lag import AHEAD_AFTER, OVERDUE_AFTER, Lag, measure_error
 from sluice_monitor.skew.offline_view import CheckedLookup
-from sluice_monitor.skew.report import Period, choose_examples
+from sluice_monitor.skew.report import (
+    AHEAD_AFTER,
+    OVERDUE_AFTER,
+    Lag,
+    Period,
+    choose_examples,
+    measure_error,
+)
 from sluice_monitor.skew.sources import OfflineViews
 
 _DOUBTS: Final = {

@@ -20,8 +20,14 @@ from sluice_topics.ranges import TopicVersion
 from sqlglot import exp
 from typing_extensions import override
 
-from sluice_monitor.skew.classify import Key, Recomputed, SourceState, Verdicts, classify
-from sluice_monitor.skew.late_events import find_start
+from sluice_monitor.skew.classify import (
+    Key,
+    Recomputed,
+    SourceState,
+    Verdicts,
+    classify,
+    find_start,
+)
 from sluice_monitor.skew.offline_view import CUTOFF, NEVER, CheckedLookup, OfflineView, to_records
 
 MAX_COPIES: Final = 5_000_000

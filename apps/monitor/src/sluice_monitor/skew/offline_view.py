@@ -28,8 +28,15 @@ from sluice_ledger.served_rows import SkewVerdict
 from sluice_package.logged_features import Cell, LoggedFill, LoggedLookup
 from sqlglot import exp
 
-from sluice_monitor.skew.classify import Key, Recomputed, SourceState, Verdicts, classify, compare
-from sluice_monitor.skew.late_events import Event
+from sluice_monitor.skew.classify import (
+    Event,
+    Key,
+    Recomputed,
+    SourceState,
+    Verdicts,
+    classify,
+    compare,
+)
 
 MAX_KEY_EVENTS: Final = 2000
 MAX_EVENTS: Final = 200_000

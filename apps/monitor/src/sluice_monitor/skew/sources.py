@@ -9,8 +9,8 @@ from sluice_components.ingest.views.errors import add_view_name
 from sluice_components.ingest.views.history import open_session
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
+from sluice_features.definition import parse_spec
 from sluice_features.errors import FeatureError
-from sluice_features.packaged import parse_spec
 from sluice_features.sql.session import SqlSession
 from sluice_package.logged_features import LoggedLookup
 from sluice_package.views import PackagedView

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from sluice_core.errors import SpecError
-from sluice_operator.notifications.check import send_tests
 from sluice_operator.notifications.receivers import RECEIVERS_VARIABLE, ReceiversFile
+from sluice_operator.notifications.send import send_tests
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -10,14 +10,12 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from sluice_base.errors import InvalidValueError
 from sluice_base.text import Text
-from sluice_components.errors import ProjectError
-from sluice_components.problem import format_path
-from sluice_components.project.avro_schemas import is_schema_file, read_schema
+from sluice_components.errors import ProjectError, format_path
 from sluice_components.project.field_types import parse_duration, require_dns_label
-from sluice_components.project.json_schema import project_json_schema
+from sluice_components.project.includes import is_schema_file, read_schema
 from sluice_components.project.parse import parse_sections
 from sluice_components.project.source import NAMING_KEYS, Source
-from sluice_components.project.template import SCHEMA_FILE, commented_template
+from sluice_components.project.template import SCHEMA_FILE, commented_template, project_json_schema
 from sluice_components.project.yaml_document import parse_value
 
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target

@@ -18,8 +18,18 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_topics.formats import Decoder
 
-from sluice_streams.ledger.outcomes import EVENTS, LABELS, Outcome, OutcomeKind, parse_outcomes
-from sluice_streams.ledger.submit import ACCEPTED, CONFLICT, Submit, Submitted, submit_outcomes
+from sluice_streams.ledger.outcomes import (
+    ACCEPTED,
+    CONFLICT,
+    EVENTS,
+    LABELS,
+    Outcome,
+    OutcomeKind,
+    Submit,
+    Submitted,
+    parse_outcomes,
+    submit_outcomes,
+)
 from sluice_streams.reader import name_instance, open_reader
 from sluice_streams.scoring.messages import encode_rejection
 from sluice_streams.scoring.records import Rejection

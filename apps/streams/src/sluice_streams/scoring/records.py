@@ -10,12 +10,12 @@ from typing import Any
 from uuid import UUID
 
 import orjson
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Stream
 from sluice_ledger.batch import digest_user
 from sluice_topics.formats import BadRecord, Decoder
 from sluice_topics.metadata import KEY, OFFSET, PARTITION, TIMESTAMP, format_key, read_timestamp
 
-from sluice_streams.values import read_fields
+from sluice_streams.reader import read_fields
 
 REQUEST_ID_HEADER, USER_HEADER = "x-request-id", "x-sluice-user"
 SUBJECT_HEADER = "x-sluice-subject"

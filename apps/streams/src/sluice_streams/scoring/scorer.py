@@ -11,10 +11,15 @@ from sluice_topics.errors import TopicError
 from sluice_topics.formats import Decoder
 
 from sluice_streams.reader import name_instance, open_reader
-from sluice_streams.scoring.batch import BatchScorer, ScoredBatch
+from sluice_streams.scoring.batch import (
+    BatchScorer,
+    ModelClient,
+    Models,
+    ModelUnavailableError,
+    ScoredBatch,
+)
 from sluice_streams.scoring.messages import encode_rejection, encode_results
 from sluice_streams.scoring.metrics import ScoringMetrics
-from sluice_streams.scoring.models import ModelClient, Models, ModelUnavailableError
 from sluice_streams.scoring.recorder import name_owner
 from sluice_streams.scoring.records import Record, RecordParser, Rejection
 from sluice_streams.scoring.routes import Routes, find_routes

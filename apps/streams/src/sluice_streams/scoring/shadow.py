@@ -7,10 +7,15 @@ from queue import Empty, Full, Queue
 
 from sluice_ledger.records import Prediction
 
-from sluice_streams.scoring.batch import BatchScorer, ScoredBatch
+from sluice_streams.scoring.batch import (
+    BatchScorer,
+    ModelClient,
+    Models,
+    ModelUnavailableError,
+    ScoredBatch,
+)
 from sluice_streams.scoring.messages import list_entries, to_prediction
 from sluice_streams.scoring.metrics import ScoringMetrics
-from sluice_streams.scoring.models import ModelClient, Models, ModelUnavailableError
 from sluice_streams.scoring.recorder import append_predictions
 from sluice_streams.scoring.records import Record
 from sluice_streams.scoring.routes import Routes, select_mirrored

@@ -31,8 +31,7 @@ from sluice_components.ingest.listing import Listing
 from sluice_components.ingest.pieces import write_pieces
 from sluice_components.ingest.snapshot import keep_value, make_folder
 from sluice_components.ingest.topic_fields import FieldHistory
-from sluice_components.ingest.topic_history import write_tables
-from sluice_components.ingest.topic_rows import RowBuilder, Skipped, build_decoder
+from sluice_components.ingest.topic_rows import RowBuilder, Skipped, build_decoder, write_tables
 from sluice_components.project.source import Source
 from sluice_components.table.topic_file import TopicFile
 

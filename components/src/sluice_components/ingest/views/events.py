@@ -25,8 +25,7 @@ from sqlglot import exp
 
 from sluice_components.engine.protocol import ClusterEngine
 from sluice_components.errors import ContractError, DataError, JoinError
-from sluice_components.ingest.open_source import open_source
-from sluice_components.ingest.reader import column_names
+from sluice_components.ingest.open_source import column_names, open_source
 from sluice_components.ingest.source_tasks import SourceTasks
 from sluice_components.ingest.topic_rows import Skipped
 from sluice_components.ingest.views.errors import convert_feature_errors

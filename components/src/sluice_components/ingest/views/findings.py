@@ -12,8 +12,8 @@ from sluice_core.text import format_count
 from sluice_features.definition import ViewSpec
 
 from sluice_components.ingest.open_source import OpenSource
-from sluice_components.table.arrow_types import to_text
 from sluice_components.table.batches import iter_batches
+from sluice_components.table.declared import to_text
 
 _collected: Final = ContextVar[list[str] | None]("view_warnings", default=None)
 

@@ -2,8 +2,7 @@
 
 from collections.abc import Sequence
 
-from sluice_features.definition import ViewSpec
-from sluice_features.packaged import parse_spec
+from sluice_features.definition import ViewSpec, parse_spec
 from sluice_package.views import PackagedView
 
 from sluice_components.ingest.views.errors import convert_feature_errors

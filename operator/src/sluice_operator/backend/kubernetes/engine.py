@@ -35,14 +35,15 @@ from sluice_operator.backend.kubernetes.readiness import (
     find_readiness,
     get_revision,
 )
-from sluice_operator.backend.kubernetes.relays import (
+from sluice_operator.backend.kubernetes.render import (
     LOCATION_ANNOTATION,
+    Renderer,
     describe_unlisted,
+    find_refusal,
     get_location,
     name_template,
     read_templates,
 )
-from sluice_operator.backend.kubernetes.render import Renderer, find_refusal
 from sluice_operator.backend.kubernetes.routes import (
     PINS_KEY,
     ROUTES_KEY,
@@ -64,17 +65,17 @@ from sluice_operator.backend.objects import (
     SERVER_LABEL,
     STORAGE_ANNOTATION,
     DesiredObject,
+    Removal,
     annotation,
     epoch_of,
     is_model_server,
     is_ours,
     is_terminating,
+    plan_removal,
     read_owner_uid,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness, ScalingLimit
-from sluice_operator.backend.removal import Removal, plan_removal
-from sluice_operator.backend.revision_settings import find_digest
-from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.backend.target import DeploymentTarget, find_digest
 from sluice_operator.gateway.traffic import (
     interim_routes,
     is_routed,
@@ -84,7 +85,7 @@ from sluice_operator.gateway.traffic import (
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import SERVER_KINDS, SERVER_TEMPLATE
-from sluice_operator.rollout.engine_failure import QUOTA_EXCEEDED, find_quota_refusal
+from sluice_operator.rollout.interfaces import QUOTA_EXCEEDED, find_quota_refusal
 
 KINDS = (*SERVER_KINDS, AUTOSCALER)
 _PRODUCT = Product(

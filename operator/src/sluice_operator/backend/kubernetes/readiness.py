@@ -11,13 +11,16 @@ from sluice_core.text import escape_controls
 from sluice_core.types import Routes
 from sluice_kube.resources import Object, name_of, namespace_of
 
-from sluice_operator.backend.kubernetes.relays import LOCATION_ANNOTATION
-from sluice_operator.backend.kubernetes.render import REVISION_LABEL
+from sluice_operator.backend.kubernetes.render import LOCATION_ANNOTATION, REVISION_LABEL
 from sluice_operator.backend.objects import TRIED_ANNOTATION, annotation, is_terminating
-from sluice_operator.backend.observed import Readiness
-from sluice_operator.backend.pods import find_pod_problems, list_conditions, list_containers
+from sluice_operator.backend.observed import (
+    Readiness,
+    find_pod_problems,
+    list_conditions,
+    list_containers,
+)
 from sluice_operator.gateway.traffic import is_routed
-from sluice_operator.rollout.engine_failure import find_quota_refusal
+from sluice_operator.rollout.interfaces import find_quota_refusal
 
 CRASH_MEMORY = timedelta(seconds=60)
 """How long a crash is reported. The server's counters miss the requests that failed meanwhile."""

@@ -2,6 +2,8 @@
 
 The template decides the image, the account, the volumes and the privileges. A spec adds only its
 model, a Secret, memory and replicas, and can select one of the template's environments.
+
+The allowlists are annotations of the templates, which teams cannot edit.
 """
 
 import hashlib
@@ -11,6 +13,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 from functools import partial
 
+from sluice_base.allowlist import format_host, is_image_listed, is_url_listed, qualify_image
 from sluice_core.api.backends import SERVER_PORT, name_server
 from sluice_core.api.server import Server, ServerRequest
 from sluice_core.types import DesiredTraffic, Revision
@@ -26,15 +29,6 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.backend.autoscaler import render_behavior, render_metric
-from sluice_operator.backend.kubernetes.relays import (
-    LOCATION_ANNOTATION,
-    escape_variables,
-    fill_container,
-    find_conflict,
-    format_relay_settings,
-    get_location,
-    name_template,
-)
 from sluice_operator.backend.kubernetes.routes import PINS_KEY, name_routes
 from sluice_operator.backend.model_uri import PROXIED_SCHEME
 from sluice_operator.backend.objects import (
@@ -47,9 +41,14 @@ from sluice_operator.backend.objects import (
     parse_quantity,
 )
 from sluice_operator.backend.observed import ObservedObjects
-from sluice_operator.backend.revision_settings import choose_secret, follows_spec, retry_annotation
-from sluice_operator.backend.target import DeploymentTarget
-from sluice_operator.kube.rbac import SERVER_TEMPLATE
+from sluice_operator.backend.target import (
+    DeploymentTarget,
+    choose_secret,
+    follows_spec,
+    retry_annotation,
+)
+from sluice_operator.kube.cache import ObjectCache
+from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
 
 REVISION_LABEL = REVISION_ANNOTATION
 CAPABILITIES_ANNOTATION = "sluice.dev/capabilities"
@@ -63,6 +62,12 @@ DIGEST_DIGITS = 16
 """How much of an image's digest a requirement must state. All of it would not fit."""
 MIN_READY_SECONDS = 2
 """Gives kube-proxy time to add a ready Pod to its Service."""
+
+URL_TEMPLATE, IMAGE_TEMPLATE = "sluice-model-url", "sluice-model-image"
+_TEMPLATES = (SERVER_TEMPLATE, URL_TEMPLATE, IMAGE_TEMPLATE)
+ALLOWED_ANNOTATION = "sluice.dev/allowed"
+LOCATION_ANNOTATION = "sluice.dev/location"
+"""The URL or the image of a revision's Deployment."""
 
 
 def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, template: Object) -> str:
@@ -93,7 +98,7 @@ def find_refusal(target: DeploymentTarget, revision: Revision, uri: str, templat
             f"model.{field}: the Kubernetes backend cannot download {uri}; store the {what} in an"
             " S3-compatible bucket, as s3://BUCKET/PATH"
         )
-    return find_conflict(server, template) if server else ""
+    return _find_conflict(server, template) if server else ""
 
 
 def _select_environments(revision: Revision, template: Object) -> dict[str, str]:
@@ -240,12 +245,12 @@ class Renderer:
         if image := settings.get(IMAGE_ANNOTATION):
             server["image"] = image  # the download, which has credentials, keeps the chart's image
         if relayed.is_relayed:
-            options |= {"server": format_relay_settings(relayed), "digest": ""}
+            options |= {"server": _format_relay_settings(relayed), "digest": ""}
             timeout = (relayed.request or ServerRequest()).timeout_seconds
             spec["terminationGracePeriodSeconds"] += timeout
         if relayed.image:
             server = spec["initContainers"][1]
-            fill_container(server, relayed)
+            _fill_container(server, relayed)
         if secret := settings.get(SECRET_ANNOTATION):
             # Kubernetes reports a missing volume only in an event, so its reader reports it.
             volume = {"name": "credentials", "secret": {"secretName": secret, "optional": True}}
@@ -253,7 +258,7 @@ class Renderer:
             options[option] = folder = f"{CREDENTIALS}/{secret}"
             spec["volumes"].append(volume)
             reader["volumeMounts"].append({"name": "credentials", "mountPath": folder})
-        download["args"] = [f"--{k}={escape_variables(value)}" for k, value in options.items()]
+        download["args"] = [f"--{k}={_escape_variables(value)}" for k, value in options.items()]
         if memory := settings.get(MEMORY_ANNOTATION):
             _raise_memory(server.setdefault("resources", {}), memory)
         spec["affinity"] = spec.get("affinity") or _prefer_other_nodes(labels)
@@ -280,3 +285,72 @@ def _raise_memory(resources: Plain, memory: str) -> None:
     for amounts in (resources["requests"], resources.get("limits", {})):
         if "memory" in amounts:
             amounts["memory"] = max(amounts["memory"], memory, key=parse_quantity)
+
+
+def read_templates(store: ObjectCache, namespace: str) -> dict[str, Object]:
+    """Return the backend's cached PodTemplates by name."""
+    return {name: one for name in _TEMPLATES if (one := store.get(POD_TEMPLATE, namespace, name))}
+
+
+def get_location(revision: Revision) -> str:
+    """Return the URL or the image of a revision, or "" for a package."""
+    return (revision.server.url or revision.server.image or "") if revision.server else ""
+
+
+def name_template(location: str) -> str:
+    """Return the name of the PodTemplate for a result of `get_location`."""
+    if not location:
+        return SERVER_TEMPLATE
+    return URL_TEMPLATE if location.startswith(("http://", "https://")) else IMAGE_TEMPLATE
+
+
+def describe_unlisted(location: str, template: Object | None) -> str:
+    """Return what an administrator must add to allow a URL or an image, or "" if it is allowed."""
+    entries = annotation(template, ALLOWED_ANNOTATION).split() if template else ()
+    if name_template(location) == URL_TEMPLATE:
+        field, entry, value = "url", format_host(location), "allowedHosts"
+        is_listed = is_url_listed(location, entries)
+    else:
+        field, entry, value = "image", qualify_image(location).partition("@")[0], "allowedImages"
+        is_listed = is_image_listed(location, entries)
+    backend = "" if template else ", and set global.backend to Both or Kubernetes"
+    remedy = f"an administrator must add it to the Helm value seldon.relay.{value}{backend}"
+    return "" if is_listed else f"model.{field}: {entry} is not allowed in this namespace; {remedy}"
+
+
+def _find_conflict(server: Server, template: Object) -> str:
+    """Return why an allowed server cannot run in its template, with the remedy, or ""."""
+    if server.image and name_template(server.image) != IMAGE_TEMPLATE:
+        return "model.image: an image has no scheme; remove it, or use model.url"
+    taken = [one["containerPort"] for one in template["template"]["spec"]["containers"][0]["ports"]]
+    if server.image and server.port in taken:
+        return (
+            f"model.port: the relay in the same Pod listens on {server.port}; choose another port"
+            " with model.args or model.env"
+        )
+    return ""
+
+
+def _format_relay_settings(server: Server) -> str:
+    """Return the relay's `parameters.server` as JSON."""
+    own = {"url": f"http://127.0.0.1:{server.port}"} if server.image else {}
+    return json.dumps(server.to_dict() | own, sort_keys=True)
+
+
+def _fill_container(container: Plain, server: Server) -> None:
+    """Set the only fields of the user's container that come from the spec."""
+    # A runtime may search other registries for a short name.
+    container["image"] = qualify_image(server.image or "")
+    for field, words in (("command", server.command), ("args", server.args)):
+        if words:
+            container[field] = list(map(_escape_variables, words))
+    values = {one["name"]: one["value"] for one in container["env"]}
+    values |= {one.name: _escape_variables(one.value) for one in server.env or ()}
+    container["env"] = [  # the API server omits an empty value
+        {"name": name, **({"value": value} if value else {})} for name, value in values.items()
+    ]
+
+
+def _escape_variables(text: str) -> str:
+    """Keep Kubernetes from replacing $(NAME) with a variable, such as the object store's key."""
+    return text.replace("$", "$$")

@@ -26,7 +26,7 @@ from sluice_operator.backend.local.model_servers import (
     resolve_path,
 )
 from sluice_operator.backend.local.runtime import Runtime
-from sluice_operator.backend.local.survivors import read_admin_port, stop_survivors
+from sluice_operator.backend.local.supervisor import read_admin_port, stop_survivors
 from sluice_operator.backend.local.traffic_shift import TrafficShifter
 from sluice_operator.gateway.policy import UNDECLARED
 from sluice_operator.gateway.traffic import require_supported

@@ -13,8 +13,7 @@ from http import HTTPStatus
 from pathlib import Path
 
 from sluice_base.version import VERSION
-from sluice_core.api.fallback import Fallback
-from sluice_core.api.outputs import Outputs
+from sluice_core.api.serving import Fallback, Outputs
 from sluice_core.types import Routes
 
 from sluice_operator.gateway import access, fallback, preview, users
@@ -25,12 +24,13 @@ from sluice_operator.gateway.preview import PreviewSettings
 from sluice_operator.gateway.revision_routes import (
     REQUEST_TIMEOUT,
     ROUTE_HEADER,
+    ServerPaths,
+    ServerRoutes,
     build_cluster,
     build_direct_response,
     build_revision_clusters,
     build_revision_routes,
 )
-from sluice_operator.gateway.server_routes import ServerPaths, ServerRoutes
 
 LOOPBACK = "127.0.0.1"
 ROUTE_TABLE = "sluice"

@@ -38,8 +38,13 @@ from sluice_operator.backend.local.runtime import (
     read_ports,
 )
 from sluice_operator.backend.local.smoke_test import build_smoke_requests
-from sluice_operator.backend.local.supervisor import MISSES_HUNG, Health, ProgramState, Supervisor
-from sluice_operator.backend.local.survivors import PID_FILE
+from sluice_operator.backend.local.supervisor import (
+    MISSES_HUNG,
+    PID_FILE,
+    Health,
+    ProgramState,
+    Supervisor,
+)
 from sluice_operator.gateway.revision_routes import MIRROR_HEADER
 from sluice_operator.registry.uri import to_seldon_uri
 from sluice_operator.rollout.model_interface import ModelInterface

@@ -4,17 +4,20 @@ Each program has one thread, which sleeps until the program exits, a stop is req
 health check is due. Its state is an immutable `ProgramState` that is replaced as a whole.
 """
 
+import json
 import os
 import threading
 import weakref
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from multiprocessing.connection import wait
-from typing import Protocol
+from pathlib import Path
+from typing import Final, Protocol
 
 from sluice_base.backoff import compute_backoff
 from sluice_core.local.cpu_usage import CpuActivity
-from sluice_core.local.process import Process
+from sluice_core.local.process import Process, read_pid_file
 
 CHECK_STARTING_SECONDS = 0.1
 CHECK_READY_SECONDS = 1.0
@@ -35,6 +38,9 @@ CRASH_LOOP = "crash loop"
 FIRST_BACKOFF_SECONDS = 0.25
 MAX_BACKOFF_SECONDS = 10.0
 GRACE_SECONDS = 10.0
+
+PID_FILE: Final = "pid"
+"""Its name in `envoy/`, and in each directory below `servers/`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -253,3 +259,34 @@ class Supervisor:
         before, self._state = self._state, state
         if (before.ready, before.failed, before.pid) != (state.ready, state.failed, state.pid):
             self._changed()
+
+
+def is_gateway_running(folder: Path) -> bool:
+    """Return whether the Envoy of a state directory is running, with or without a controller."""
+    return read_pid_file(folder / "envoy" / PID_FILE) is not None
+
+
+def read_admin_port(folder: Path) -> int | None:
+    """Return the admin port of an Envoy that is still running."""
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        if is_gateway_running(folder):
+            admin = json.loads((folder / "envoy" / "bootstrap.json").read_text())["admin"]
+            return int(admin["address"]["socket_address"]["port_value"])
+    return None
+
+
+def list_survivors(folder: Path) -> list[Path]:
+    """Return the PID files of the running processes, with that of Envoy first."""
+    files = (folder / "envoy" / PID_FILE, *folder.glob(f"servers/*/{PID_FILE}"))
+    return list(filter(read_pid_file, files))
+
+
+def stop_survivors(folder: Path) -> None:
+    """Stop them all, while holding the lock of the state directory.
+
+    The servers stop first, so that their last responses reach the clients.
+    """
+    with ExitStack() as stopping:
+        for file in list_survivors(folder):
+            if process := Process.adopt(file, folder / "logs"):
+                stopping.callback(process.close, GRACE_SECONDS)

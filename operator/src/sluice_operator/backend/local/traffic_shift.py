@@ -21,7 +21,7 @@ from sluice_operator.backend.local.model_servers import ModelServers, RunningSer
 from sluice_operator.gateway.fallback import list_revisions
 from sluice_operator.gateway.policy import AccessPolicy
 from sluice_operator.gateway.preview import find_preview
-from sluice_operator.gateway.server_routes import find_paths
+from sluice_operator.gateway.revision_routes import find_paths
 from sluice_operator.gateway.traffic import (
     interim_routes,
     is_routed,

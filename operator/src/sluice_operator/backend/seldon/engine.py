@@ -24,7 +24,7 @@ from sluice_kube.resources import (
 )
 
 from sluice_operator.backend.autoscaler import find_limit, read_deployment
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.model_uri import Resolve, resolve_for_seldon, resolve_uris
 from sluice_operator.backend.object_writer import (
     ObjectWriter,
@@ -35,6 +35,7 @@ from sluice_operator.backend.object_writer import (
 )
 from sluice_operator.backend.objects import (
     DesiredObject,
+    Removal,
     epoch_of,
     is_model_server,
     is_ours,
@@ -42,13 +43,12 @@ from sluice_operator.backend.objects import (
     read_owner_uid,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness, ScalingLimit
-from sluice_operator.backend.removal import Removal
 from sluice_operator.backend.seldon.prune import (
     removals_on_delete,
     unused_autoscalers,
     unused_objects,
 )
-from sluice_operator.backend.seldon.secrets import POD_LABEL
+from sluice_operator.backend.seldon.v2_status import POD_LABEL
 from sluice_operator.backend.seldon.version import SeldonVersion
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.cache import ObjectCache

@@ -9,7 +9,7 @@ from typing import Any
 from sluice_core.types import Routes
 from sluice_kube.resources import VIRTUAL_SERVICE, Object
 
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.traffic import to_percents
 from sluice_operator.backend.seldon.v1_workloads import service_name
 from sluice_operator.backend.target import DeploymentTarget

@@ -16,9 +16,8 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.backend.objects import is_terminating
+from sluice_operator.backend.objects import Removal, is_terminating, plan_removal
 from sluice_operator.backend.observed import Objects, ObservedObjects
-from sluice_operator.backend.removal import Removal, plan_removal
 
 SERVER_FINALIZER = "seldon.server.finalizer"
 

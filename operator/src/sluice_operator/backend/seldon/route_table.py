@@ -21,7 +21,7 @@ from typing import Any
 
 from sluice_core.types import Routes
 
-from sluice_operator.backend.errors import RouterError
+from sluice_operator.backend.interface import RouterError
 from sluice_operator.backend.seldon.traffic import WHOLE, to_percents
 
 Json = Mapping[str, Any]

@@ -1,4 +1,4 @@
-"""Computes how many replicas of a Model the Servers can hold. No I/O.
+"""Computes how many replicas the Servers can hold, and whether Envoy reaches them. No I/O.
 
 A Model with more replicas than its Server has Pods is not loaded at all. Up to 2.6.0, a serving
 Model also loses its route, even if a Pod only restarts. On those releases, one Pod is kept spare.
@@ -10,13 +10,23 @@ Pod returns 404 if the Model has moved. On those releases, a Model with several 
 on all Pods, so that it cannot move.
 
 Source: scheduler/pkg/envoy/xdscache/seldoncache.go, AddClustersForRoute.
+
+A Model is ready once an agent has loaded it, and stays ready while that agent runs. Envoy finds the
+agent by a DNS name that exists only while its Pod is ready. It retries the lookup after 5 s, or
+when the name server's cache expires.
+
+Source: toServices in operator/controllers/reconcilers/server, and MakeCluster in
+scheduler/pkg/envoy/resources, of Seldon Core 2.6.0.
 """
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from datetime import datetime
 
+from sluice_base.times import parse_timestamp
 from sluice_kube.resources import DEPLOYMENT_LABEL, Object, name_of, namespace_of
 
+from sluice_operator.backend.observed import ObservedObjects
 from sluice_operator.backend.target import DeploymentTarget
 
 SERVER_CONFIG = "mlserver"
@@ -89,11 +99,11 @@ def read_sizes(servers: Iterable[Object], namespace: str) -> tuple[tuple[str, Si
 
 def read_size(server: Object) -> Size:
     """Return the Server properties whose change affects every Model in the namespace."""
-    is_short = lacks_pods(server) or find_unready_condition(server) is not None
+    is_short = lacks_pods(server) or _find_unready_condition(server) is not None
     return count_pods(server), keeps_routes(server), is_short
 
 
-def find_unready_condition(server: Object) -> Object | None:
+def _find_unready_condition(server: Object) -> Object | None:
     """Return the condition that reports an unready Pod in any Seldon release, or None."""
     conditions = (server.get("status") or {}).get("conditions") or ()
     return next((one for one in conditions if one.get("reason", "").endswith(UNREADY_REASON)), None)
@@ -139,3 +149,25 @@ def find_fitting_servers(
     sure = [body for body, offered in offers if offered and set(requirements) <= set(offered)]
     silent = [body for body, offered in offers if not offered]
     return sure or [b for b in silent if b["spec"].get("serverConfig") == SERVER_CONFIG]
+
+
+def can_load(name: str, replicas: int, seen: ObservedObjects) -> bool:
+    """Return whether a new Model on its own Server gets a ready Pod, whichever Seldon picks."""
+    server = next((one for one in seen.servers if name_of(one) == name), None)
+    if server is None:
+        return False
+    ready = seen.count_ready_pods(name)
+    if ready is None:  # later releases can run a Server as a Deployment
+        conditions = (server.get("status") or {}).get("conditions") or ()
+        return any((one.get("type"), one.get("status")) == ("Ready", "True") for one in conditions)
+    pods = count_pods(server)
+    return ready >= min(replicas, pods) and pods - ready < replicas
+
+
+def find_outage(server: Object, seen: ObservedObjects) -> datetime | None:
+    """Return when a Server that has no ready Pod became unready, or None if it may have one."""
+    condition = _find_unready_condition(server)
+    is_down = count_pods(server) == 1 or seen.count_ready_pods(name_of(server)) == 0
+    return (
+        parse_timestamp(condition.get("lastTransitionTime", "")) if condition and is_down else None
+    )

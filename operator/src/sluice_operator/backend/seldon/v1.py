@@ -25,20 +25,26 @@ from sluice_operator.backend.objects import (
     is_terminating,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.backend.revision_settings import choose_secret, find_digest, retry_annotation
 from sluice_operator.backend.seldon.retry import get_parameter, order_parameters
 from sluice_operator.backend.seldon.traffic import Fallback, require_supported, safe_routes
-from sluice_operator.backend.seldon.v1_autoscaling import describe_ramp_up, render_hpa_spec
-from sluice_operator.backend.seldon.v1_pods import ANNOTATIONS, render_pod_spec
 from sluice_operator.backend.seldon.v1_workloads import (
+    ANNOTATIONS,
     CONTAINER,
     SHADOW,
+    describe_ramp_up,
     has_answering_pods,
     is_complete,
     read_replicas,
+    render_hpa_spec,
+    render_pod_spec,
     was_created,
 )
-from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.backend.target import (
+    DeploymentTarget,
+    choose_secret,
+    find_digest,
+    retry_annotation,
+)
 
 KINDS = (SELDON_DEPLOYMENT,)
 TRAFFIC = SELDON_DEPLOYMENT

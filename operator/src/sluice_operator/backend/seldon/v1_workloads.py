@@ -1,4 +1,4 @@
-"""The names and replicas of the Deployments that Seldon Core 1 creates for a predictor. No I/O.
+"""The Deployments that Seldon Core 1 creates for a predictor, and their settings. No I/O.
 
 Seldon moves no traffic while any Deployment of a SeldonDeployment lacks a replica. A name longer
 than a DNS label is replaced by its MD5 digest.
@@ -8,11 +8,15 @@ operator/apis/machinelearning.seldon.io/v1/seldondeployment_types.go.
 """
 
 import hashlib
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from sluice_kube.interface import Plain
 from sluice_kube.resources import Object, name_of
+
+from sluice_operator.backend.autoscaler import render_metric
+from sluice_operator.backend.target import DeploymentTarget, LedgerToken
 
 MAX_LABEL_LENGTH = 63
 CONTAINER = "model"
@@ -22,6 +26,23 @@ SHADOW = "shadow"
 
 
 Predictor = Mapping[str, Any]
+
+Item = Mapping[str, Any]
+
+METRICS_PORT: Item = {"name": "metrics", "containerPort": 6000, "protocol": "TCP"}
+"""The metrics port that Seldon assigns to the first predictor.
+
+Seldon numbers ports by predictor order. Without an explicit port, every Pod would restart when the
+candidate becomes stable.
+"""
+ANNOTATIONS: Item = {"sluice.dev/metrics-port": str(METRICS_PORT["containerPort"])}
+"""Advertises the metrics port to Prometheus. Seldon uses the port but drops it from `ports`."""
+SPOOL: Item = {"name": "sluice-spool", "mountPath": "/var/lib/sluice/spool"}
+"""A volume that preserves predictions not yet in the ledger across a container crash."""
+TOKEN: Item = {"name": "sluice-ledger-token", "mountPath": "/etc/sluice/ledger", "readOnly": True}
+TOKEN_VARIABLE: Item = {"name": "SLUICE_LEDGER_TOKEN_FILE", "value": "/etc/sluice/ledger/token"}
+NAMESPACE_VARIABLE = "SLUICE_LEDGER_NAMESPACE"
+VOLUME_NAMES = frozenset({SPOOL["name"], TOKEN["name"]})
 
 
 def service_name(deployment: str, predictor: str) -> str:
@@ -143,3 +164,86 @@ def _build_replicas(status: Mapping[str, Any], asked: int) -> Replicas:
     """Return the replica counts. During a rolling update, there are more than requested."""
     there, available = (int(status.get(key) or 0) for key in ("replicas", "availableReplicas"))
     return Replicas(wanted=max(asked, there), available=available)
+
+
+def render_pod_spec(target: DeploymentTarget, present: Item) -> Plain:
+    """Return the model server's container and volumes.
+
+    External additions are kept. An existing token or spool is used instead of Sluice's.
+    """
+    containers = present.get("containers") or ()
+    model: Item = next((one for one in containers if one.get("name") == CONTAINER), {})
+    mounts, volumes = _drop_ours(model.get("volumeMounts")), _drop_ours(present.get("volumes"))
+    taken = {one.get("mountPath") for one in mounts}
+    has_token = TOKEN["mountPath"] in taken
+    variables = [one for one in model.get("env") or () if has_token or one != TOKEN_VARIABLE]
+    has_token |= any(one["name"].startswith("SLUICE_LEDGER_TOKEN") for one in variables)
+    variables = [one for one in variables if one["name"] != NAMESPACE_VARIABLE]
+    if target.ledger:
+        variables.insert(0, {"name": NAMESPACE_VARIABLE, "value": target.namespace})
+    if target.ledger and SPOOL["mountPath"] not in taken:
+        mounts.append(SPOOL)
+        volumes.append({"name": SPOOL["name"], "emptyDir": {}})
+    if target.ledger and target.ledger_token and not has_token:
+        variables.append(TOKEN_VARIABLE)
+        mounts.append(TOKEN)
+        volumes.append(_render_token_volume(target.ledger_token))
+    memory = {"memory": target.memory}
+    container = {
+        "name": CONTAINER,
+        "ports": [METRICS_PORT],
+        "env": variables or None,
+        "volumeMounts": mounts or None,
+        **({"resources": {"requests": memory, "limits": memory}} if target.memory else {}),
+    }
+    others = [one for one in containers if one is not model]
+    return {"containers": [container, *others], "volumes": volumes or None}
+
+
+def _drop_ours(items: Sequence[Item] | None) -> list[Item]:
+    return [one for one in items or () if one.get("name") not in VOLUME_NAMES]
+
+
+def _render_token_volume(token: LedgerToken) -> Item:
+    """Return an optional volume. Without the Secret, the model serves and spools its records."""
+    items = [{"key": token.key, "path": "token"}]
+    secret = {"secretName": token.secret, "items": items, "optional": True}
+    return {"name": TOKEN["name"], "secret": secret}
+
+
+def render_hpa_spec(target: DeploymentTarget, present: Predictor | None, inherited: int) -> Plain:
+    """Return the autoscaling fields of the first componentSpec.
+
+    Without `spec.autoscaling`, an `hpaSpec` that Sluice did not write is kept. Seldon starts a
+    predictor with one Pod, so a candidate's minimum is the replica count inherited from stable.
+    That minimum only decreases afterwards, because load scales both revisions equally.
+    """
+    scaling, held = target.autoscaling, _read_hpa_spec(present)
+    metrics = [render_metric(target.deployment)]
+    if scaling is None:
+        return {"hpaSpec": None} if held.get("metricsv2") == metrics else {}
+    inherited = min(inherited, held.get("minReplicas", inherited), scaling.max_replicas)
+    return {
+        "hpaSpec": {
+            "minReplicas": max(scaling.min_replicas, inherited),
+            "maxReplicas": scaling.max_replicas,
+            "metrics": None,  # the older form, which Seldon would prefer
+            "metricsv2": metrics,
+        }
+    }
+
+
+def describe_ramp_up(target: DeploymentTarget, body: Object, predictor: Predictor) -> str:
+    """Describe the inherited replicas that a candidate without traffic lacks, or return ""."""
+    if target.autoscaling is None or predictor.get("traffic"):
+        return ""
+    inherited = _read_hpa_spec(predictor).get("minReplicas", 0)
+    available = read_replicas(body, predictor)[0].available
+    if inherited <= max(available, target.autoscaling.min_replicas):
+        return ""
+    return f"scaling up to match stable: {available} of {inherited} replicas are available"
+
+
+def _read_hpa_spec(predictor: Predictor | None) -> Mapping[str, Any]:
+    components: Sequence[Plain] = (predictor or {}).get("componentSpecs") or ({},)
+    return components[0].get("hpaSpec") or {}

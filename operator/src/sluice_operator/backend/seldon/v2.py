@@ -24,7 +24,7 @@ from sluice_kube.resources import (
     name_of,
 )
 
-from sluice_operator.backend.errors import NameTakenError
+from sluice_operator.backend.interface import NameTakenError
 from sluice_operator.backend.objects import (
     REVISION_ANNOTATION,
     STORAGE_ANNOTATION,
@@ -36,9 +36,9 @@ from sluice_operator.backend.objects import (
     is_terminating,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects
-from sluice_operator.backend.revision_settings import choose_secret, find_digest, retry_annotation
 from sluice_operator.backend.seldon.retry import get_parameter, order_parameters
 from sluice_operator.backend.seldon.server_capacity import (
+    can_load,
     count_pods,
     find_capacity,
     find_fitting_servers,
@@ -47,7 +47,6 @@ from sluice_operator.backend.seldon.server_capacity import (
     lacks_pods,
     read_size,
 )
-from sluice_operator.backend.seldon.server_health import can_load
 from sluice_operator.backend.seldon.traffic import Fallback, require_supported, safe_routes
 from sluice_operator.backend.seldon.v2_autoscaling import (
     ServerSize,
@@ -57,7 +56,12 @@ from sluice_operator.backend.seldon.v2_autoscaling import (
     render_autoscaler,
 )
 from sluice_operator.backend.seldon.v2_status import count_available, is_unscheduled
-from sluice_operator.backend.target import DeploymentTarget
+from sluice_operator.backend.target import (
+    DeploymentTarget,
+    choose_secret,
+    find_digest,
+    retry_annotation,
+)
 
 KINDS = (SELDON_SERVER, AUTOSCALER, SELDON_MODEL, SELDON_EXPERIMENT)
 TRAFFIC = SELDON_EXPERIMENT

@@ -9,7 +9,7 @@ Source: validateAndParseSelector in Kubernetes' pkg/controller/podautoscaler/hor
 
 from dataclasses import dataclass
 
-from sluice_core.api.autoscaling import Autoscaling
+from sluice_core.api.serving import Autoscaling
 from sluice_kube.interface import Plain
 from sluice_kube.resources import SELDON_SERVER, Object, name_of
 

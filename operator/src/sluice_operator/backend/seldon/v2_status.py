@@ -1,11 +1,14 @@
 """Reads readiness and requested traffic from Seldon Core 2 objects. No I/O."""
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
+from typing import Any
 
 from sluice_base.times import parse_timestamp
 from sluice_core.types import Routes
+from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     DEPLOYMENT_LABEL,
     SELDON_EXPERIMENT,
@@ -23,13 +26,12 @@ from sluice_operator.backend.objects import (
     is_terminating,
 )
 from sluice_operator.backend.observed import Objects, ObservedObjects, Readiness
-from sluice_operator.backend.seldon.secrets import describe_misfit, describe_wait
 from sluice_operator.backend.seldon.server_capacity import (
     describe_limit,
     find_capacity,
     find_fitting_servers,
+    find_outage,
 )
-from sluice_operator.backend.seldon.server_health import find_outage
 from sluice_operator.backend.seldon.v2_autoscaling import measure_server
 from sluice_operator.backend.target import DeploymentTarget
 
@@ -37,6 +39,13 @@ READY_CONDITION = "ModelReady"
 UNSCHEDULED_STATE = "ScheduleFailed"
 FAILED_STATE = "ModelFailed"
 """Seldon retries a failed model when it changes, and when any model server joins or leaves."""
+
+WRONG_REMOTE = re.compile(r"does not match secret|for rclone name match")
+"""Matches Seldon 2's error for a URI that does not start with its Secret's rclone remote."""
+
+
+POD_LABEL = "seldon-server-name"
+"""Label of a Server's Pods."""
 
 
 def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
@@ -57,7 +66,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
         elif condition.get("status") == "True":
             ready.append(name_of(body))
         elif condition.get("message") == FAILED_STATE:
-            failed[name_of(body)] = said + describe_misfit(body["spec"], said)
+            failed[name_of(body)] = said + _describe_misfit(body["spec"], said)
             if (since := parse_timestamp(condition.get("lastTransitionTime", ""))) is not None:
                 failed_at[name_of(body)] = since
         else:
@@ -189,3 +198,47 @@ def count_available(body: Object) -> int:
 def _condition(body: Object) -> Mapping[str, str]:
     conditions = (body.get("status") or {}).get("conditions") or ()
     return next((one for one in conditions if one.get("type") == READY_CONDITION), {})
+
+
+def _describe_misfit(model: Plain, reason: str) -> str:
+    """Return advice if a Model failed because its Secret does not match its URI, or else ""."""
+    if not WRONG_REMOTE.search(reason):
+        return ""
+    uri, secret = str(model.get("storageUri")), model.get("secretName")
+    remote, colon, _ = uri.partition(":")
+    cure = (
+        f"rename the rclone remote in the Secret to {remote}"
+        if colon
+        else "remove model.secretName, which a local path does not need"
+    )
+    return f"; Secret {secret} does not match {uri}: {cure}"
+
+
+def describe_wait(server: Object) -> str:
+    """Return troubleshooting advice for a Server without a ready Pod.
+
+    Kubernetes starts no Pod whose Secrets are missing, and Seldon does not report this.
+    """
+    name = name_of(server)
+    secrets = sorted(set(find_secrets((server.get("spec") or {}).get("podSpec") or {})))
+    needed = f", which need the Secret{'s' * (len(secrets) > 1)} {' and '.join(secrets)}"
+    shown = f"kubectl get pods -l {POD_LABEL}={name}"
+    return f"Server {name} has no ready Pod; check its Pods{needed * bool(secrets)}: {shown}"
+
+
+def find_secrets(pod: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the names of the Secrets that a Pod's volumes and environment require."""
+    for volume in pod.get("volumes") or ():
+        yield from _required_names(volume.get("secret"), "secretName")
+    for container in pod.get("containers") or ():
+        for variable in container.get("env") or ():
+            yield from _required_names(
+                (variable.get("valueFrom") or {}).get("secretKeyRef"), "name"
+            )
+        for source in container.get("envFrom") or ():
+            yield from _required_names(source.get("secretRef"), "name")
+
+
+def _required_names(source: Mapping[str, Any] | None, key: str) -> Iterator[str]:
+    if source and source.get(key) and not source.get("optional"):
+        yield str(source[key])

@@ -17,7 +17,7 @@ from sluice_ledger.audit import (
     derive_event_id,
     list_entries,
 )
-from sluice_ledger.audit.masking import LEDGER_WRITER, merge_masked_copies
+from sluice_ledger.audit.sql import LEDGER_WRITER, merge_masked_copies
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.interface import Ledger
 

@@ -31,9 +31,8 @@ from sluice_ledger.audit import AuditEvent, AuditKind, AuditQuery
 from sluice_ledger.errors import LedgerError
 
 from sluice_operator.controller.audit import events
+from sluice_operator.controller.audit.indexes import TrainerIndex, VerdictIndex
 from sluice_operator.controller.audit.sender import AuditSender, OpenLedger, Recorded
-from sluice_operator.controller.audit.trainer_index import TrainerIndex
-from sluice_operator.controller.audit.verdict_index import VerdictIndex
 from sluice_operator.controller.state import DeploymentState
 from sluice_operator.controller.workqueue import Key, WorkQueue
 from sluice_operator.kube.cache import ObjectCache

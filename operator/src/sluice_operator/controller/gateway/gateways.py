@@ -1,9 +1,11 @@
 """Manages the gateways of all namespaces for the operator and its workers."""
 
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
@@ -23,18 +25,20 @@ from sluice_kube.resources import (
 
 from sluice_operator.backend.kubernetes.routes import LoadedRoutes
 from sluice_operator.controller.gateway.conditions import LOADED, build_unconfirmed
-from sluice_operator.controller.gateway.delivery import Delivery
 from sluice_operator.controller.gateway.hosts import (
+    REFRESH_SECONDS,
     HostReader,
+    find_split,
     passes_gateway,
     select_fields,
 )
-from sluice_operator.controller.gateway.sync import GRACE_SECONDS, GatewaySync
-from sluice_operator.controller.gateway.user_watch import NOT_SCRAPED, UserWatch
+from sluice_operator.controller.gateway.sync import GRACE_SECONDS, Delivery, GatewaySync
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.evidence.prometheus.counters import CACHED_MS
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.conditions import Condition
+from sluice_operator.rollout.status import ALL_TRAFFIC
+from sluice_operator.rollout.users import USERS_COUNTED, format_rollout_id
 
 PASS_SECONDS = 1.0
 SETTLE = timedelta(milliseconds=CACHED_MS, seconds=30)
@@ -45,6 +49,36 @@ Report = tuple[Plain, tuple[Condition, ...]]
 """The gateway fields of a spec, and the conditions that apply to exactly those values."""
 
 _log = logging.getLogger(__name__)
+
+NOT_SCRAPED = "NotScraped"
+"""The reason while only the gateway's Pods, and not the gates, have seen a named user."""
+_NOT_SCRAPED = Condition(
+    type=USERS_COUNTED,
+    status=None,
+    reason=NOT_SCRAPED,
+    message="gates count requests instead of users until Prometheus has the gateway's metrics; if"
+    " this persists, check that Prometheus scrapes the gateway",
+)
+
+
+class UserWatch:
+    """Reads the gateway of one namespace while a rollout splits traffic there."""
+
+    def __init__(self, find_named: Callable[[], frozenset[str]]) -> None:
+        self._find_named, self._named, self._due = find_named, frozenset[str](), -math.inf
+
+    def step(self, bodies: Mapping[str, Object], now: float) -> dict[str, Condition]:
+        """Return the condition of each deployment whose requests name users."""
+        rollouts = {
+            name: format_rollout_id(split.candidate, split.attempt)
+            for name, body in bodies.items()
+            if (split := find_split(body)) and 0 < split.weight < ALL_TRAFFIC
+        }
+        if rollouts and now >= self._due:
+            self._due = now + REFRESH_SECONDS
+            with suppress(ClusterError):  # GatewayReady reports it
+                self._named = self._find_named()
+        return {name: _NOT_SCRAPED for name, one in rollouts.items() if one in self._named}
 
 
 @dataclass(slots=True, kw_only=True)

@@ -5,10 +5,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from pydantic import ValidationError
-from sluice_core.api.access import TokenSource
 from sluice_core.api.backends import CAPABILITIES, BackendType, Capability
-from sluice_core.api.fallback import Fallback
-from sluice_core.api.outputs import Outputs
+from sluice_core.api.serving import Fallback, Outputs, TokenSource
 from sluice_core.errors import SpecError
 from sluice_core.governance.settings import get_settings_status, read_serving_spec
 from sluice_kube.errors import ForbiddenError
@@ -27,12 +25,11 @@ from sluice_operator.backend.kubernetes.routes import (
     read_upstreams,
     require_listed,
 )
-from sluice_operator.gateway.cluster_names import resembles_revision
-from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings
+from sluice_operator.gateway.cluster_routes import SELDON_CLUSTER, HostSettings, resembles_revision
 from sluice_operator.gateway.fallback import build_route_config, read_revisions
 from sluice_operator.gateway.policy import AccessPolicy, resolve_policy
 from sluice_operator.gateway.preview import read_preview
-from sluice_operator.gateway.server_routes import read_paths
+from sluice_operator.gateway.revision_routes import read_paths
 from sluice_operator.gateway.upstreams import Upstreams
 from sluice_operator.gateway.users import UserSplit, read_split
 from sluice_operator.kube.cache import ObjectCache

@@ -4,16 +4,22 @@ Argo Rollouts treats a 2xx response that is not JSON as a success, and discards 
 other status. Flagger ignores the body, and treats every status up to 202 as consent.
 
 Source: metricproviders/webmetric of Argo Rollouts 1.8.3, pkg/controller/webhook.go of Flagger 1.41.
+
+Versions that are written in a hook can be left unchanged in a release. The previous release's Safe
+would then promote the new image.
 """
 
+import hmac
 import json
 import logging
 import re
 import socket
 import threading
+from base64 import b64decode
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from email.message import Message
 from functools import lru_cache, partial
 from http import HTTPStatus
@@ -26,25 +32,36 @@ from pydantic import BaseModel, Field, ValidationError
 from sluice_base.listening import DualStackServer
 from sluice_core.api.base import ApiModel
 from sluice_core.api.rolloutrun import RunStatus
+from sluice_core.controller.leader_election import holder_of
 from sluice_core.text import format_message
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
+from sluice_kube.resources import (
+    DEPLOYMENT,
+    LEASE,
+    MODEL_DEPLOYMENT,
+    ROLLOUT_RUN,
+    SECRET,
+    Kind,
+    Object,
+)
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.request_body import check_length
 from typing_extensions import override
 
+from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.verdict.answer import Answer, find_verdict
-from sluice_operator.controller.verdict.workloads import (
-    NAME,
-    WorkloadError,
-    read_canary_versions,
-    read_version,
-)
-from sluice_operator.kube.rbac import REPLICA_SET
+from sluice_operator.kube.rbac import CANARY, REPLICA_SET, VERDICT_SECRET
 from sluice_operator.rollout.revision import run_name
 
 MAX_BODY_BYTES = 16_384
+
+MAX_LEASE_AGE = timedelta(seconds=60)
+"""Longer than the Lease's duration, because the time of a renewal is from another node's clock."""
+
+VERSION_ANNOTATION = "sluice.dev/model-version"
+NAME = r"[a-z0-9][a-z0-9.-]{0,252}"
+
 _PATH = re.compile(f"/v1/verdicts/({NAME})/({NAME})")
 _USAGE = "use GET /v1/verdicts/NAMESPACE/NAME?candidate=VERSION&baseline=VERSION"
 _Expected = Literal["Safe", "Harm", "Rollback"]
@@ -145,10 +162,10 @@ class VerdictEndpoint:
             return [request.candidate, request.baseline]
         if isinstance(request, _ArgoBody):
             names = request.candidate_replica_set, request.baseline_replica_set
-            return [read_version(self.cluster, REPLICA_SET, namespace, one) for one in names]
+            return [_read_version(self.cluster, REPLICA_SET, namespace, one) for one in names]
         if request.namespace != namespace:
             raise WorkloadError(f"The Canary is in namespace {request.namespace}, not {namespace}")
-        return read_canary_versions(self.cluster, namespace, request.name)
+        return _read_canary_versions(self.cluster, namespace, request.name)
 
     def _read_verdict(self, namespace: str, name: str, candidate: str, baseline: str) -> Answer:
         body = self.cluster.get(MODEL_DEPLOYMENT, namespace, name)
@@ -232,3 +249,70 @@ class _Handler(BaseHTTPRequestHandler):
     @override
     def log_message(self, format: str, *args: Any) -> None:
         _log.debug(format, *args)
+
+
+def build_endpoint(settings: Settings, cluster: KubernetesApi) -> VerdictEndpoint:
+    """Build the endpoint for `settings.verdict_namespaces`."""
+
+    def list_tokens(namespace: str) -> list[bytes]:
+        is_listed = namespace in settings.verdict_namespaces
+        secret = cluster.get(SECRET, namespace, VERDICT_SECRET) if is_listed else None
+        return [b64decode(one).strip() for one in (secret or {}).get("data", {}).values()]
+
+    def authorize(namespace: str, headers: Message) -> None:
+        scheme, _, token = headers.get("authorization", "").partition(" ")
+        advice = f"send a token from the Secret {namespace}/{VERDICT_SECRET}"
+        if scheme.lower() != "bearer" or not (given := token.strip().encode()):
+            raise HttpError(401, f"missing token; {advice}", code="MissingToken")
+        if not any(hmac.compare_digest(given, one) for one in list_tokens(namespace)):
+            advice += ", and list the namespace in the operator's settings.verdictNamespaces"
+            raise HttpError(401, f"invalid token; {advice}", code="InvalidToken")
+
+    def has_leader() -> bool:
+        lease = cluster.get(LEASE, settings.lease_namespace, settings.lease_name)
+        if lease is None or not holder_of(lease):
+            return False
+        renewed = datetime.fromisoformat(lease["spec"]["renewTime"])
+        return datetime.now(UTC) - renewed < MAX_LEASE_AGE
+
+    return VerdictEndpoint(cluster=cluster, authorize=authorize, has_controller=has_leader)
+
+
+class WorkloadError(Exception):
+    """A workload is missing, or has no version."""
+
+
+def _read_version(cluster: KubernetesApi, kind: Kind, namespace: str, name: str) -> str:
+    """Return the annotation of a workload's Pods, or else the tag of their first image.
+
+    Raises:
+        WorkloadError: There is neither.
+    """
+    template = _get(cluster, kind, namespace, name)["spec"]["template"]
+    image = template["spec"]["containers"][0]["image"]
+    tag = image.partition("@")[0].rpartition("/")[2].partition(":")[2]
+    if version := template["metadata"].get("annotations", {}).get(VERSION_ANNOTATION, tag):
+        return str(version)
+    raise WorkloadError(
+        f"{kind.kind} {name} has no version; tag its image, or set the annotation"
+        f" {VERSION_ANNOTATION} in its Pod template"
+    )
+
+
+def _read_canary_versions(cluster: KubernetesApi, namespace: str, name: str) -> list[str]:
+    """Return the versions of a Flagger Canary's target, and of its primary copy.
+
+    Raises:
+        WorkloadError: One of them is unknown.
+    """
+    target = _get(cluster, CANARY, namespace, name)["spec"]["targetRef"]
+    if target["kind"] != DEPLOYMENT.kind:
+        raise WorkloadError(f"Canary {name} targets a {target['kind']}; use a Deployment")
+    names = target["name"], f"{target['name']}-primary"
+    return [_read_version(cluster, DEPLOYMENT, namespace, one) for one in names]
+
+
+def _get(cluster: KubernetesApi, kind: Kind, namespace: str, name: str) -> Object:
+    if re.fullmatch(NAME, name) and (found := cluster.get(kind, namespace, name)):
+        return found
+    raise WorkloadError(f"{kind.kind} {namespace}/{name} does not exist")

@@ -24,8 +24,9 @@ from sluice_operator.evidence.prometheus.counters import (
     MISSING_RATIO,
     STALE_MS,
     CounterGroup,
+    CounterInterval,
+    Gains,
 )
-from sluice_operator.evidence.prometheus.increase import CounterInterval, Gains
 
 _NOISE = 2.5
 """Two scrapes differ if they are this many standard deviations apart."""

@@ -21,8 +21,7 @@ from sluice_operator.evidence.prometheus.counters import (
     Series,
     group_by_process,
 )
-from sluice_operator.evidence.prometheus.metric_names import MetricFamily
-from sluice_operator.evidence.prometheus.queries import CounterQuery
+from sluice_operator.evidence.prometheus.queries import CounterQuery, MetricFamily
 from sluice_operator.evidence.prometheus.response import LabelInterner, PrometheusError
 
 _DELAY_PER_COST = 9

@@ -22,34 +22,28 @@ from sluice_kube.errors import ExternalError
 from sluice_operator.evidence.comparison import UnknownInterface
 from sluice_operator.evidence.latency_buckets import edges_near_p99, parse_edge
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.counters import MAX_CURSOR_AGE_MS, STALE_MS, Labels
+from sluice_operator.evidence.prometheus.counters import MAX_CURSOR_AGE_MS, STALE_MS, Cursor, Labels
 from sluice_operator.evidence.prometheus.counting import (
     CountResult,
+    CustomCounterCursor,
     SampleHistory,
     continue_counting,
-    start_counting,
-)
-from sluice_operator.evidence.prometheus.custom_counters import (
-    CustomCounterCursor,
     continue_counting_custom,
     parse_counters,
+    start_counting,
     start_counting_custom,
 )
-from sluice_operator.evidence.prometheus.increase import Cursor
-from sluice_operator.evidence.prometheus.interfaces import InterfaceCache
-from sluice_operator.evidence.prometheus.metric_names import (
+from sluice_operator.evidence.prometheus.outages import OutageWatch
+from sluice_operator.evidence.prometheus.queries import (
     BUCKET,
     PROFILE_SHARES,
     RUNTIME_BINS,
     SEPARATOR,
-    MetricNames,
-)
-from sluice_operator.evidence.prometheus.outages import OutageWatch
-from sluice_operator.evidence.prometheus.queries import (
     CounterQuery,
     ErrorQuery,
     InputBinQuery,
     LatencyQuery,
+    MetricNames,
     build_query,
 )
 from sluice_operator.evidence.prometheus.response import (
@@ -59,6 +53,7 @@ from sluice_operator.evidence.prometheus.response import (
     is_fraction,
 )
 from sluice_operator.evidence.prometheus.sample_cache import SampleCache, SampleSnapshot
+from sluice_operator.evidence.prometheus.server_facts import InterfaceCache
 from sluice_operator.rollout.model_interface import ModelInterface
 
 INPUT_REFRESH_SECONDS = 15.0

@@ -7,16 +7,17 @@ from dataclasses import dataclass, replace
 from typing_extensions import override
 
 from sluice_operator.evidence.by_user import GatewayCounts
-from sluice_operator.evidence.prometheus.counters import MAX_INTERVAL_MS, STALE_MS, CounterGroup
-from sluice_operator.evidence.prometheus.counting import SampleHistory, continue_counting
-from sluice_operator.evidence.prometheus.increase import (
+from sluice_operator.evidence.prometheus.counters import (
+    MAX_INTERVAL_MS,
+    STALE_MS,
+    CounterGroup,
     Cursor,
     intervals_since,
     last_complete_time,
     series_id,
 )
-from sluice_operator.evidence.prometheus.metric_names import MetricFamily
-from sluice_operator.evidence.prometheus.queries import CustomCounterQuery
+from sluice_operator.evidence.prometheus.counting import SampleHistory, continue_counting
+from sluice_operator.evidence.prometheus.queries import CustomCounterQuery, MetricFamily
 from sluice_operator.evidence.prometheus.source import PrometheusCache
 
 GATEWAY_USERS = MetricFamily(

@@ -12,7 +12,6 @@ from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import Action, ActionVerb, Event, Observation
 from sluice_judge.pair_evidence import Concern
 
-from sluice_operator.rollout.acceptance import lacks_approval
 from sluice_operator.rollout.concerns import (
     Concerns,
     accept_concerns,
@@ -20,7 +19,7 @@ from sluice_operator.rollout.concerns import (
     find_holding_gates,
     find_open_gates,
 )
-from sluice_operator.rollout.findings import describe_findings, find_findings
+from sluice_operator.rollout.findings import describe_findings, find_findings, lacks_approval
 from sluice_operator.rollout.follow_up import OVERTURNED, accept_finding, find_contradictions
 from sluice_operator.rollout.gates import find_harmful_gate, find_unproven
 from sluice_operator.rollout.hold_keys import build_concern_key

@@ -8,7 +8,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import Difference, ModelComparison, Observation
 
 from sluice_operator.rollout.gates import find_missing_sources
-from sluice_operator.rollout.interface_changes import describe_new_input, find_unaccepted
+from sluice_operator.rollout.model_interface import describe_new_input, find_unaccepted
 from sluice_operator.rollout.new_inputs import INPUT_PREFIX, is_unchecked, may_mirror
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.result import RuleResult, pause_rollout, stay

@@ -8,10 +8,10 @@ from sluice_core.message import Message
 from sluice_core.phase import Outcome
 from sluice_core.types import Observation
 
+from sluice_operator.rollout.gates import SETTLING_TIME
 from sluice_operator.rollout.rules.actions import resume_rollout
 from sluice_operator.rollout.rules.failover import format_outage
 from sluice_operator.rollout.rules.result import RuleResult, start_rollback, stay, with_event
-from sluice_operator.rollout.sample_ratio import SETTLING_TIME
 from sluice_operator.rollout.shared_outage import (
     end_interruption,
     is_outage_shared,

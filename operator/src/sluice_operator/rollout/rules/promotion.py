@@ -12,7 +12,7 @@ from sluice_core.types import Observation
 
 from sluice_operator.rollout.follow_up import LATE_HARM, start_follow_up
 from sluice_operator.rollout.gates import find_harmful_gate
-from sluice_operator.rollout.interface_changes import find_unaccepted
+from sluice_operator.rollout.model_interface import find_unaccepted
 from sluice_operator.rollout.quality import assess_quality, describe_inherited_proof
 from sluice_operator.rollout.rules.result import (
     RuleResult,

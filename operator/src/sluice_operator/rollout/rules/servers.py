@@ -8,10 +8,11 @@ from sluice_core.message import Message
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, Revision
 
-from sluice_operator.rollout.identity import describe_change, get_identity
 from sluice_operator.rollout.rules.result import RuleResult, start_rollback, stay
 from sluice_operator.rollout.servers import (
+    describe_change,
     find_retired_url,
+    get_identity,
     get_relayed,
     list_other_readings,
     locate,

@@ -11,7 +11,7 @@ from sluice_core.backtest import WAITING
 from sluice_core.message import Message
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import Observation, ServingStatus
-from sluice_judge.pairs.review_findings import describe_need
+from sluice_judge.pairs.review_sample import describe_need
 
 from sluice_operator.rollout.concerns import find_holding_gates, find_open_gates
 from sluice_operator.rollout.gates import (

@@ -21,10 +21,10 @@ from sluice_core.api.crd import (
     ROLLOUT_ACTION,
     TRAINING_RUN,
     VERSION,
+    Node,
     Resource,
 )
 from sluice_core.api.scalars import format_duration
-from sluice_core.api.schema import Node
 from sluice_core.api.validation.monitor import ACTION_INDEXES
 from sluice_core.phase import ActionVerb
 

@@ -2,25 +2,23 @@
 
 from collections.abc import Callable, Iterator, Mapping
 from datetime import timedelta
+from functools import partial
 from types import MappingProxyType
 
-from sluice_core.api.default_gates import (
-    FAMILY_ALPHA,
-    SLO,
-    add_default_gates,
-    build_analysis,
-    find_objectives,
-    find_paired_gates,
-    find_slo,
-    sum_guardrail_alpha,
-)
-from sluice_core.api.gate import MAX_GATES
-from sluice_core.api.log_defaults import apply_log_defaults
+from sluice_core.api.gate import MAX_GATES, OnHarm
+from sluice_core.api.metric import DELAYED_METRICS, LABEL_METRICS
+from sluice_core.api.server import ServerGoal
 from sluice_core.api.v1alpha1 import (
+    AnalysisStep,
+    Comparison,
+    ErrorScale,
     Gate,
     GateRole,
+    Labels,
+    Metric,
     MirrorStep,
     PauseStep,
+    Rollback,
     Spec,
     Step,
     StrategyType,
@@ -45,16 +43,62 @@ MIN_DURATION = timedelta(minutes=10)
 MIN_SHADOW_DURATION = timedelta(minutes=30)
 """Longer, because mirroring affects no users and the next step affects many at once."""
 
+FAMILY_ALPHA = 0.05
+"""Limit for the sum of all guardrail alphas: the false rollback probability per rollout."""
+
+SLO = Gate(
+    name="slo",
+    metric=Metric.ERROR_RATE,
+    comparison=Comparison.ABSOLUTE,
+    role=GateRole.OBJECTIVE,
+    margin=0.02,
+)
+"""The gate that default analyses wait for. Unlike a ratio, it can be proven without any failures,
+in about 250 requests. A service that fails 2% of its requests is generally considered down.
+"""
+ERRORS = Gate(name="errors", metric=Metric.ERROR_RATE)
+"""Detects an error rate above stable's but below 2%. An outage of both revisions proves nothing."""
+LATENCY = Gate(name="latency", metric=Metric.LATENCY_EXCEEDANCE)
+"""Detects more slow responses than stable has. It uses stable's p99, so it needs no threshold."""
+DEFAULTS = (SLO, ERRORS, LATENCY)
+"""SampleRatio is not a default, because sticky clients shift the ratio without any fault."""
+
+MAX_DURATION, MAX_DURATION_WITH_LABELS = timedelta(hours=24), timedelta(hours=168)
+"""One daily cycle, or one weekly cycle if labels or events must arrive first. The rollout then
+pauses for a user. At 5% of 0.2 requests/s, 250 requests take seven hours.
+"""
+MAX_DURATION_FOR_RARE_CLASS = timedelta(days=30)
+"""A proof needs hundreds of positives, which take longer to collect than as many labels."""
+MIN_LABELS = 2_000
+"""An equally good model needs about this many anyway. A model that starts well needs no fewer."""
+MIN_POSITIVES = 50
+
+LOG_WEIGHT = 1
+LOG_STEPS: Mapping[StrategyType, Step] = MappingProxyType(
+    {
+        StrategyType.SHADOW: Step(name="logs", mirror=MirrorStep(percent=100)),
+        StrategyType.CANARY: Step(name="logs", set_weight=LOG_WEIGHT),
+    }
+)
+"""The first step in log-only mode. It only selects paired or split evidence."""
+SPLIT_LABELS = Labels(maturity=timedelta(hours=1))
+_GOAL_METRICS = {
+    ServerGoal.DETECT: Metric.DETECTION,
+    ServerGoal.CLASSIFY: Metric.ACCURACY,
+    ServerGoal.SCORE: Metric.BRIER_SCORE,
+    ServerGoal.AMOUNT: Metric.MEAN_ABSOLUTE_ERROR,
+}
+
 
 def apply_defaults(spec: Spec) -> Spec:
     """Return the spec with default steps and gates added. The result is never stored."""
     if spec.is_external:
-        return apply_log_defaults(spec)
+        return _apply_log_defaults(spec)
     if spec.strategy.steps and spec.model.is_relayed and not spec.strategy.ungated:
         return _require_slo(spec)
     if spec.strategy.steps or spec.strategy.type not in TYPES_WITH_STEPS:
         return spec
-    gates = spec.gates if spec.strategy.ungated else add_default_gates(spec.gates)
+    gates = spec.gates if spec.strategy.ungated else _add_default_gates(spec.gates)
     strategy = spec.strategy.model_copy(update={"steps": tuple(_STEPS[spec.strategy.type](gates))})
     return spec.model_copy(update={"strategy": strategy, "gates": gates})
 
@@ -98,15 +142,15 @@ def _build_canary(gates: tuple[Gate, ...]) -> Iterator[Step]:
     *early, last = WEIGHTS
     for weight in early:
         yield Step(set_weight=weight)
-        yield build_analysis(find_slo(gates), gates, MIN_DURATION)
+        yield _build_analysis(_find_slo(gates), gates, MIN_DURATION)
     yield Step(set_weight=last)
-    yield build_analysis((*find_slo(gates), *find_objectives(gates)), gates, MIN_DURATION)
+    yield _build_analysis((*_find_slo(gates), *find_objectives(gates)), gates, MIN_DURATION)
 
 
 def _build_shadow(gates: tuple[Gate, ...]) -> Iterator[Step]:
     yield Step(mirror=MirrorStep(percent=100))
-    awaited = (*find_slo(gates), *find_objectives(gates), *find_paired_gates(gates))
-    yield build_analysis(awaited, gates, MIN_SHADOW_DURATION)
+    awaited = (*_find_slo(gates), *find_objectives(gates), *_find_paired_gates(gates))
+    yield _build_analysis(awaited, gates, MIN_SHADOW_DURATION)
 
 
 def _build_blue_green(gates: tuple[Gate, ...]) -> Iterator[Step]:
@@ -121,3 +165,105 @@ _STEPS: Mapping[StrategyType, Callable[[tuple[Gate, ...]], Iterator[Step]]] = Ma
         StrategyType.BLUE_GREEN: _build_blue_green,
     }
 )
+
+
+def _add_default_gates(
+    own: tuple[Gate, ...], defaults: tuple[Gate, ...] = DEFAULTS
+) -> tuple[Gate, ...]:
+    """Add the default gates that no existing gate covers, within the alpha and gate limits."""
+    gates = own
+    for default in defaults:
+        longer = (*gates, default)
+        affordable = sum_guardrail_alpha(longer) <= FAMILY_ALPHA + 1e-9 and len(longer) <= MAX_GATES
+        if _find_covering_gate(default, own) is None and affordable:
+            gates = longer
+    return gates
+
+
+def _find_covering_gate(default: Gate, gates: tuple[Gate, ...]) -> Gate | None:
+    """Return the gate with the name of a default gate, or with its metric and comparison."""
+    same = (default.metric, default.comparison)
+    named = (gate for gate in gates if gate.name == default.name)
+    alike = (gate for gate in gates if (gate.metric, gate.comparison) == same)
+    return next(named, None) or next(alike, None)
+
+
+def _find_slo(gates: tuple[Gate, ...]) -> tuple[str, ...]:
+    """Return the name of the gate that serves as `SLO`, if there is one."""
+    slo = _find_covering_gate(SLO, gates)
+    return () if slo is None else (slo.name,)
+
+
+def find_objectives(own: tuple[Gate, ...]) -> tuple[str, ...]:
+    """Return the names of the Objectives."""
+    return tuple(gate.name for gate in own if gate.role is GateRole.OBJECTIVE)
+
+
+def _find_paired_gates(own: tuple[Gate, ...]) -> tuple[str, ...]:
+    """Return the names of the Paired gates that are enforced."""
+    enforced = (gate for gate in own if gate.role is not GateRole.OBSERVE)
+    return tuple(gate.name for gate in enforced if gate.comparison is Comparison.PAIRED)
+
+
+def _build_analysis(names: tuple[str, ...], gates: tuple[Gate, ...], least: timedelta) -> Step:
+    """Return an analysis step for the gates, or a pause if there are none."""
+    if not names:
+        return Step(pause=PauseStep(duration=least))
+    awaited = tuple(dict.fromkeys(names))
+    late = any(gate.metric in DELAYED_METRICS for gate in gates if gate.name in awaited)
+    most = MAX_DURATION_WITH_LABELS if late else MAX_DURATION
+    return Step(analysis=AnalysisStep(gates=awaited, min_duration=least, max_duration=most))
+
+
+def sum_guardrail_alpha(gates: tuple[Gate, ...]) -> float:
+    """Return an upper bound on the probability that guardrails roll back a healthy candidate."""
+    guardrails = (gate for gate in gates if gate.role is GateRole.GUARDRAIL)
+    return sum(gate.alpha for gate in guardrails if gate.on_harm is not OnHarm.PAUSE)
+
+
+def _apply_log_defaults(spec: Spec) -> Spec:
+    """Without steps, wait for prediction quality. There is no bake, as nothing can be undone."""
+    first, steps, gates = LOG_STEPS.get(spec.strategy.type), spec.strategy.steps, spec.gates
+    if first and not steps:
+        enforced = (gate for gate in gates if gate.role is not GateRole.OBSERVE)
+        if not any(gate.metric in LABEL_METRICS for gate in enforced):
+            gates = (*gates, *build_log_quality_gates(spec))
+        gates = _add_default_gates(gates, (SLO, ERRORS) if first.mirror else (SLO,))
+        quality = (
+            g.name for g in gates if g.metric in LABEL_METRICS and g.role is not GateRole.OBSERVE
+        )
+        awaited = (*_find_slo(gates), *find_objectives(gates), *_find_paired_gates(gates))
+        steps = (_build_analysis((*awaited, *quality), gates, timedelta(0)),)
+    if first and steps[0] != first:
+        steps = (first, *steps)
+    strategy = spec.strategy.model_copy(update={"steps": steps})
+    rollback = Rollback(bake=timedelta(0))
+    model = spec.model if first else spec.model.model_copy(update={"baseline": None})
+    return spec.model_copy(
+        update={"model": model, "strategy": strategy, "gates": gates, "rollback": rollback}
+    )
+
+
+def build_log_quality_gates(spec: Spec) -> Iterator[Gate]:
+    """Yield the default Objectives of log-only mode, which follow the model's goal."""
+    objective, response = spec.model.objective, spec.model.response
+    classes = response.classes if response else ()
+    plain = ServerGoal.CLASSIFY if classes else ServerGoal.AMOUNT
+    goal, name = objective.goal if objective else plain, "quality"
+    while any(gate.name.startswith(name) for gate in spec.gates):
+        name += "-2"
+    cap = objective.error_cap if objective and not classes else None
+    build = partial(Gate, role=GateRole.OBJECTIVE, error=ErrorScale(highest=cap) if cap else None)
+    if spec.strategy.type is StrategyType.SHADOW:
+        least = MIN_POSITIVES if goal is ServerGoal.DETECT else MIN_LABELS
+        gate = build(name=name, metric=_GOAL_METRICS[goal], comparison=Comparison.PAIRED)
+        yield gate.model_copy(update={"tolerance": gate.margin / 2, "min_samples": least})
+        return
+    build = partial(build, metric=_GOAL_METRICS[plain], labels=SPLIT_LABELS, tolerance=1.05)
+    yield build(name=name, min_samples=MIN_LABELS)
+    if response and goal is ServerGoal.DETECT:
+        yield build(
+            name=f"{name}-recall",
+            positive=response.positive or classes[-1],
+            min_samples=MIN_POSITIVES,
+        )

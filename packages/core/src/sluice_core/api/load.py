@@ -14,11 +14,11 @@ from pydantic import BaseModel, ValidationError
 from pydantic.alias_generators import to_camel
 from sluice_base.errors import InvalidValueError
 
-from sluice_core.api.access import HTTPS_URL
 from sluice_core.api.approval import ModelApproval
 from sluice_core.api.attestation import ModelAttestation
 from sluice_core.api.gate_templates import Template, Templates, index_templates
 from sluice_core.api.governance import GovernancePolicy
+from sluice_core.api.serving import HTTPS_URL
 from sluice_core.api.v1alpha1 import (
     ClusterGateTemplate,
     GateTemplate,

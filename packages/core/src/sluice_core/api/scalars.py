@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from pydantic import AfterValidator, BeforeValidator, Field, PlainSerializer, WithJsonSchema
 from pydantic_core.core_schema import ValidationInfo
-from sluice_base import durations
+from sluice_base import times
 from sluice_base.errors import InvalidValueError
 
 _AMOUNT = r"[0-9]{1,6}(\.[0-9]{1,3})?"
@@ -40,7 +40,7 @@ def parse_duration(text: Any) -> timedelta:
             f"{text!r} is not a valid duration; use a value such as 30s, 1h30m or 7d",
             code="InvalidDuration",
         )
-    span = durations.parse_duration(text)
+    span = times.parse_duration(text)
     if span > LONGEST:
         raise InvalidValueError(
             f"{text} is longer than a year; use at most 365d", code="DurationTooLong"

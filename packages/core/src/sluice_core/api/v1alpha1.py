@@ -11,12 +11,9 @@ from typing import Annotated, Literal
 from pydantic import Field
 from typing_extensions import override
 
-from sluice_core.api.access import Access
-from sluice_core.api.autoscaling import Autoscaling
 from sluice_core.api.backends import BackendType
 from sluice_core.api.base import ApiModel
 from sluice_core.api.compatibility import Compatibility
-from sluice_core.api.fallback import Fallback
 from sluice_core.api.gate import (
     MAX_GATES,
     AnswerPart,
@@ -34,12 +31,10 @@ from sluice_core.api.governance import Governance
 from sluice_core.api.metric import Comparison, GateRole, Metric
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.notifications import Notifications
-from sluice_core.api.outputs import Outputs
-from sluice_core.api.recording import Recording
 from sluice_core.api.retraining import Retraining
 from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
 from sluice_core.api.server import Baseline, Server, ServerRequest, get_model_uri, is_server_uri
-from sluice_core.api.stream import Stream
+from sluice_core.api.serving import Access, Autoscaling, Fallback, Outputs, Recording, Stream
 
 __all__ = [
     "API_VERSION",

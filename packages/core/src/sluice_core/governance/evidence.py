@@ -10,10 +10,9 @@ from typing import Any
 
 from sluice_core.api.attestation import AttestationSpec, AttestationType, ModelAttestation
 from sluice_core.api.governance import KeyUse, TrustedKey
-from sluice_core.governance.inputs import PackageEvidence, StageResult
+from sluice_core.governance.assessment import PackageEvidence, StageResult
 from sluice_core.signing.envelope import Signer, report_malformed
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PublicKey
+from sluice_core.signing.keys import PublicKey, SigningError
 from sluice_core.signing.package import MANIFEST, compute_digest, verify_signature
 from sluice_core.signing.stage import StageClaim, parse_statement, require_passed
 

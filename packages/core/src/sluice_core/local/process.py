@@ -3,24 +3,35 @@
 The group shields children from Ctrl-C in a terminal, so that the parent can stop them in order. If
 the parent is killed, the Linux kernel kills them. On other systems, a watchdog process does.
 A process with a PID file instead outlives its parent, and another parent can adopt it.
+
+Linux reports the exit through a process file descriptor. macOS, Linux before 5.3 and some builds of
+Python have none, so the process is polled there. `select` is avoided, because it rejects
+descriptors above 1023.
+
+Source: pidfd_open(2).
+
+The process holds a lock on the file. A process ID alone could belong to another program after a
+reboot, or in a copy of the state directory.
 """
 
 import contextlib
+import fcntl
 import os
 import re
 import signal
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
+from multiprocessing.connection import wait
 from pathlib import Path
-from typing import Self
+from typing import Final, Protocol, Self
 
+import psutil
 from sluice_base.processes import Child
 
 from sluice_core.local import die_with_parent
 from sluice_core.local.cpu_usage import CpuTime, read_cpu_time
-from sluice_core.local.exit_watch import watch_exit
-from sluice_core.local.pid_file import create_pid_file, read_pid_file
 
 HAS_DEATH_SIGNAL = sys.platform == "linux"
 KILL_SECONDS = 10.0
@@ -34,6 +45,12 @@ _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 
 PYTHON_VARIABLES = ("PYTHONPATH", "PYTHONHOME", "VIRTUAL_ENV")
 """Variables that configure this process's Python, and are not passed to the child."""
+
+POLL_SECONDS: Final = 0.05
+
+_BLANK = b" " * 20
+"""Reserves the disk space, so that the process itself cannot fail to write its ID."""
+_START_SECONDS = 10.0
 
 
 def last_error_line(log: Path, start: int = 0) -> str:
@@ -55,7 +72,7 @@ def _tail(log: Path, start: int) -> str:
 
 def _try_pid_file(path: Path) -> int | None:
     with contextlib.suppress(OSError):
-        return create_pid_file(path)
+        return _create_pid_file(path)
     return None
 
 
@@ -165,3 +182,110 @@ class Process:
         # macOS reports a permission error if all processes of the group are zombies
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self._pid, number)
+
+
+class ExitWatch(Protocol):
+    """Watches one process, even if its ID is reused later. Create one with `watch_exit`."""
+
+    def wait(self, seconds: float, *wake_fds: int) -> bool:
+        """Wait for exit, a write to a `wake_fd` or the timeout. Return whether it has exited."""
+        ...
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the process, unless it has exited."""
+        ...
+
+    def close(self) -> None:
+        """Release the watch."""
+        ...
+
+
+def watch_exit(pid: int) -> ExitWatch:
+    """Start watching a process. A process that does not exist counts as exited."""
+    try:
+        return _DescriptorWatch(pid)
+    except (AttributeError, OSError):
+        return _PollingWatch(pid)
+
+
+class _DescriptorWatch:
+    def __init__(self, pid: int) -> None:
+        self._descriptor = os.pidfd_open(pid)
+
+    def wait(self, seconds: float, *wake_fds: int) -> bool:
+        return self._descriptor in wait([self._descriptor, *wake_fds], seconds)
+
+    def terminate(self) -> None:
+        with suppress(ProcessLookupError):
+            signal.pidfd_send_signal(self._descriptor, signal.SIGTERM)
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+
+class _PollingWatch:
+    def __init__(self, pid: int) -> None:
+        self._pid = pid
+        self._process: psutil.Process | None = None
+        with suppress(psutil.NoSuchProcess):
+            self._process = psutil.Process(pid)
+
+    def wait(self, seconds: float, *wake_fds: int) -> bool:
+        deadline = time.monotonic() + seconds
+        while self._is_running():
+            left = deadline - time.monotonic()
+            if left <= 0 or wait(wake_fds, min(left, POLL_SECONDS)):
+                return False
+        return True
+
+    def terminate(self) -> None:
+        if self._is_running():
+            with suppress(ProcessLookupError):
+                os.kill(self._pid, signal.SIGTERM)
+
+    def close(self) -> None:
+        self._process = None
+
+    def _is_running(self) -> bool:
+        if self._process is None:
+            return False
+        try:
+            return self._process.is_running() and self._process.status() != psutil.STATUS_ZOMBIE
+        except psutil.NoSuchProcess:
+            return False
+
+
+def _create_pid_file(path: Path) -> int:
+    """Replace the file with a locked blank one, and return the descriptor for the process.
+
+    Raises:
+        OSError: The file cannot be written.
+    """
+    path.unlink(missing_ok=True)
+    descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        os.write(descriptor, _BLANK)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def read_pid_file(path: Path) -> int | None:
+    """Return the ID of the process, or None if it has exited."""
+    deadline = time.monotonic() + _START_SECONDS
+    with suppress(FileNotFoundError, NotADirectoryError), path.open("rb") as file:
+        while _is_locked(file.fileno()) and time.monotonic() < deadline:
+            if text := os.pread(file.fileno(), len(_BLANK), 0).strip():
+                return int(text)
+            time.sleep(0.02)  # it is starting
+    return None
+
+
+def _is_locked(descriptor: int) -> bool:
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return True
+    return False

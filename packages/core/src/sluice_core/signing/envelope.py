@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Self
 
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey
+from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey, SigningError
 
 PAYLOAD_TYPE = "application/vnd.in-toto+json"
 STATEMENT_TYPE = "https://in-toto.io/Statement/v1"

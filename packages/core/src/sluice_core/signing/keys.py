@@ -11,7 +11,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Self
 
-from sluice_core.signing.errors import SigningError
+from sluice_kube.errors import SluiceError
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -21,6 +21,10 @@ SHORT_ID = 16
 """The number of characters of a key's ID in messages and file names."""
 _HASHES = {"secp256r1": "SHA256", "secp384r1": "SHA384", "secp521r1": "SHA512"}
 _REMEDY = "create a key with `sluice key create`"
+
+
+class SigningError(SluiceError):
+    """A key cannot be used, or a signature or statement is refused."""
 
 
 @dataclass(frozen=True)

@@ -12,8 +12,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from sluice_core.signing.envelope import Envelope, Signer, Statement, report_malformed
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PrivateKey
+from sluice_core.signing.keys import PrivateKey, SigningError
 
 MEDIA_TYPE = "application/vnd.dev.sigstore.bundle.v0.3+json"
 PREDICATE_TYPE = "https://model_signing/signature/v1.0"

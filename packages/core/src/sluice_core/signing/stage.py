@@ -11,8 +11,7 @@ from pydantic import AwareDatetime, Field
 from sluice_core.api.base import StatusModel
 from sluice_core.api.scalars import Name
 from sluice_core.signing.envelope import Envelope, Signer, Statement, report_malformed
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PrivateKey
+from sluice_core.signing.keys import PrivateKey, SigningError
 
 PREDICATE_TYPE = "https://sluice.dev/stage/v1"
 VALIDITY = timedelta(days=14)

@@ -1,10 +1,6 @@
 """The online store, from which model servers read the features of a key."""
 
-from sluice_features.online.errors import (
-    StoreError,
-    StoreUnavailableError,
-    ViewNotFilledError,
-)
+from sluice_features.online.backend import StoreError, StoreUnavailableError, ViewNotFilledError
 from sluice_features.online.status import ViewStatus
 from sluice_features.online.store import OnlineStore, Reading
 from sluice_features.online.url import STORE_VARIABLE, find_store_url, open_store

@@ -7,6 +7,8 @@ evict values and keep a status that describes them.
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from sluice_features.errors import FeatureError
+
 STATUS = b"\xff"
 """The field of a table's status. No key has this form, because it is not valid UTF-8."""
 VIEW_PREFIX = "view:"
@@ -70,3 +72,15 @@ class Backend(Protocol):
 
     def close(self) -> None:
         """Close the connections."""
+
+
+class StoreError(FeatureError):
+    """The store rejected an operation, and a retry will not help."""
+
+
+class StoreUnavailableError(StoreError):
+    """The store cannot be reached, or did not respond in time."""
+
+
+class ViewNotFilledError(StoreError):
+    """The store has no copy of a view. It was never filled, or it was deleted or evicted."""

@@ -12,7 +12,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from sluice_features.definition import ViewSpec
-from sluice_features.online.errors import StoreError
+from sluice_features.online.backend import StoreError
 from sluice_features.online.keys import encode_keys
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import CLOCK_TOLERANCE, ViewStatus

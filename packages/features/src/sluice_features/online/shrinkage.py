@@ -4,8 +4,7 @@ from typing import Final
 
 from sluice_base.text import Command, Text
 
-from sluice_features.online.backend import VIEW_PREFIX
-from sluice_features.online.errors import StoreError
+from sluice_features.online.backend import VIEW_PREFIX, StoreError
 from sluice_features.online.status import ViewStatus
 from sluice_features.online.store import OnlineStore
 from sluice_features.online.stream_fields import change_status

@@ -11,8 +11,7 @@ from typing import Any
 from sluice_base import sqlite_scrub
 from sluice_base.text import Text
 
-from sluice_features.online.backend import STATUS, Change
-from sluice_features.online.errors import StoreError, StoreUnavailableError
+from sluice_features.online.backend import STATUS, Change, StoreError, StoreUnavailableError
 
 APPLICATION_ID = 0x534C4631
 """Marks the file as an online store in this format: "SLF1"."""

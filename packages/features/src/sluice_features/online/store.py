@@ -9,9 +9,15 @@ from typing import Any, Final, Self
 from sluice_base.text import Text
 
 from sluice_features.definition import ViewSpec
-from sluice_features.online.backend import FILL_PREFIX, SIZE_PREFIX, STATUS, VIEW_PREFIX, Backend
+from sluice_features.online.backend import (
+    FILL_PREFIX,
+    SIZE_PREFIX,
+    STATUS,
+    VIEW_PREFIX,
+    Backend,
+    ViewNotFilledError,
+)
 from sluice_features.online.erasures import Erasures
-from sluice_features.online.errors import ViewNotFilledError
 from sluice_features.online.keys import SEPARATOR, encode_keys, encode_part, parse_part
 from sluice_features.online.layout import Layout
 from sluice_features.online.status import ViewStatus, shorten_digest, unpack_status

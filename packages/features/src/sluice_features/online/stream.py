@@ -3,37 +3,54 @@
 One atomic write stores the values that a batch changes and the offsets after it, provided that the
 status is still the one from before the batch. A batch therefore counts once or not at all, whatever
 happens to its job and however many jobs there are.
+
+The delivery that counts is not always the one that arrives first. A maximum cannot be undone, so
+the store keeps each counted event, and a key is computed again if one of them is replaced.
+
+A maximum cannot be undone, so a key is computed again whenever one of its versions begins or ends.
 """
 
 import heapq
 import secrets
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import chain
 from typing import Any, Final, Self
 
 import pyarrow as pa
+from pydantic_core import from_json, to_json
 
 from sluice_features.definition import ViewSpec
 from sluice_features.online import erasures
-from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend, Change
-from sluice_features.online.deliveries import add_first_deliveries
+from sluice_features.online.backend import (
+    FILL_PREFIX,
+    STATUS,
+    VIEW_PREFIX,
+    Backend,
+    Change,
+    StoreError,
+)
 from sluice_features.online.erasures import Erasures
-from sluice_features.online.errors import StoreError
 from sluice_features.online.fill import check_size, drop_clock
 from sluice_features.online.key_state import (
+    CELLS,
     HAPPENED,
     KNOWN,
+    Event,
     KeyedEvent,
     KeyState,
     Merger,
+    rank_cells,
 )
 from sluice_features.online.keys import encode_keys
 from sluice_features.online.status import StreamStatus, ViewStatus, format_offsets, unpack_status
 from sluice_features.online.stream_fields import (
+    EVENT,
+    EVENT_ID,
     SLOT,
     STATE,
+    VERSIONS,
     erase_keys,
     hold_back,
     pack_waiting,
@@ -41,7 +58,6 @@ from sluice_features.online.stream_fields import (
     read_rows,
     read_waiting,
 )
-from sluice_features.online.versions import Versions
 from sluice_features.online.writer import check_source, drop_abandoned_fills, explain_lost_fill
 from sluice_features.sql.events import build_events, name_column
 from sluice_features.sql.session import SqlSession
@@ -275,7 +291,7 @@ class StreamCopy:
             for key, event in events:
                 states[key].added.append(event)
         else:
-            change.values.update(add_first_deliveries(status.spec, events, states, read))
+            change.values.update(_add_first_deliveries(status.spec, events, states, read))
         counts = self._write_values(states, events, cutoff, change)
         change.values.update({key + STATE: one.pack() for key, one in states.items() if one.added})
         late = sum(event[HAPPENED] < status.as_of - LATE_AFTER for _, event in events)
@@ -323,3 +339,97 @@ def _list_names(stored: bytes | None) -> tuple[object, ...]:
     return (
         (status.source, *status.named_keys) if stored and (status := unpack_status(stored)) else ()
     )
+
+
+def _add_first_deliveries(
+    spec: ViewSpec,
+    events: Sequence[KeyedEvent],
+    states: dict[bytes, KeyState],
+    read: Callable[[Sequence[bytes]], list[bytes | None]],
+) -> dict[bytes, bytes]:
+    """Add the events that count to the states of their keys, and return the fields to write."""
+    named, unnamed = _choose_deliveries(spec, events)
+    numbers = dict(zip(named, read(list(named)), strict=True))
+    repeats = {name: named[name][0] + EVENT % int(one) for name, one in numbers.items() if one}
+    written, corrected = dict[bytes, bytes](), set[bytes]()
+    for name, stored in zip(repeats, read(list(repeats.values())), strict=True):
+        key, event = named.pop(name)
+        if stored and _precedes(spec, event, from_json(stored)):
+            written[repeats[name]] = to_json(event)
+            corrected.add(key)
+    for name, (key, event) in (*named.items(), *((b"", one) for one in unnamed)):
+        state = states[key]
+        written[key + EVENT % state.logged] = to_json(event)
+        if name:
+            written[name] = b"%d" % state.logged
+        state.logged += 1
+        state.added.append(event)
+    for key in corrected:
+        fields = [key + EVENT % number for number in range(states[key].logged)]
+        found = map(written.get, fields, read(fields))
+        states[key] = KeyState(len(fields), added=[from_json(one) for one in found if one])
+    return written
+
+
+def _choose_deliveries(
+    spec: ViewSpec, events: Sequence[KeyedEvent]
+) -> tuple[dict[bytes, KeyedEvent], list[KeyedEvent]]:
+    """Return the batch's first delivery for each `id` field, and the events without an `id`."""
+    named, unnamed = dict[bytes, KeyedEvent](), []
+    place = CELLS + sorted(spec.types).index(spec.id or "")
+    for key, event in events:
+        if event[place] is None:
+            unnamed.append((key, event))
+            continue
+        name = key + EVENT_ID + to_json(event[place])
+        if name not in named or _precedes(spec, event, named[name][1]):
+            named[name] = key, event
+    return named, unnamed
+
+
+def _precedes(spec: ViewSpec, event: Event, other: Event) -> bool:
+    cells = slice(CELLS, CELLS + len(spec.types))
+    return (event[KNOWN], rank_cells(event[cells])) < (other[KNOWN], rank_cells(other[cells]))
+
+
+class Versions:
+    """The versions in one batch. One that has ended arrives a second time, with its `until`."""
+
+    def __init__(self, spec: ViewSpec, events: Sequence[KeyedEvent]) -> None:
+        places = {name: place for place, name in enumerate(sorted(spec.types), CELLS)}
+        self._until, self._events = places[spec.until or ""], events
+        self._position = [places[name] for name in spec.position]
+
+    def iter_moments(self) -> Iterator[KeyedEvent]:
+        """Yield an event without cells for each time at which a key must be computed again."""
+        for key, event in self._events:
+            for at in {event[KNOWN], event[self._until]} - {None}:
+                yield key, (at, min(at, event[HAPPENED]))
+
+    def update(
+        self,
+        due: Iterable[bytes],
+        limit: int,
+        read: Callable[[Sequence[bytes]], list[bytes | None]],
+        change: Change,
+    ) -> dict[bytes, KeyState]:
+        """Add the versions to `change`, and return what each due or changed key has at `limit`."""
+        keys = list({*due, *(key for key, _ in self._events)})
+        found = {
+            key: {self._locate(one): one for one in from_json(stored or b"[]")}
+            for key, stored in zip(keys, read([key + VERSIONS for key in keys]), strict=True)
+        }
+        for key, event in self._events:
+            found[key][self._locate(event)] = event
+        states, until = {}, self._until
+        for key, versions in found.items():
+            kept = [one for one in versions.values() if one[until] is None or one[until] >= limit]
+            states[key] = KeyState(added=[one for one in kept if one[KNOWN] < limit])
+            if kept:
+                change.values[key + VERSIONS] = to_json(kept)
+            else:
+                change.deleted.append(key + VERSIONS)
+        return states
+
+    def _locate(self, event: Event) -> tuple[int, ...]:
+        return tuple(event[place] for place in self._position)

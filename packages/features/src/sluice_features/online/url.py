@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from pathlib import Path
 
-from sluice_features.online.errors import StoreError
+from sluice_features.online.backend import StoreError
 from sluice_features.online.sqlite import SqliteBackend
 from sluice_features.online.store import OnlineStore
 

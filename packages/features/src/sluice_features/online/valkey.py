@@ -13,8 +13,7 @@ import redis
 from redis import exceptions
 from sluice_base.text import Text
 
-from sluice_features.online.backend import Change
-from sluice_features.online.errors import StoreError, StoreUnavailableError
+from sluice_features.online.backend import Change, StoreError, StoreUnavailableError
 
 PREFIX = b"sluice:1:"
 """Begins every key. The number is the version of the format."""

@@ -13,9 +13,8 @@ from itertools import compress
 from sluice_base.text import Text
 
 from sluice_features.online import erasures
-from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend
+from sluice_features.online.backend import FILL_PREFIX, STATUS, VIEW_PREFIX, Backend, StoreError
 from sluice_features.online.erasures import Erasures
-from sluice_features.online.errors import StoreError
 from sluice_features.online.status import ViewStatus, unpack_status
 
 ABANDONED_AFTER = 10 * 60 * 1_000_000

@@ -18,12 +18,11 @@ from sluice_judge.label import is_mismatch
 from sluice_judge.late_harm import SUSPICIOUS_E
 from sluice_judge.pair_evidence import Concern, RecentLoss
 from sluice_judge.pairs import table
-from sluice_judge.pairs.periods import Periods, format_days, format_span
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.split_days import SplitPeriods
 from sluice_judge.pairs.unit_choice import FEWEST_DAYS, STRAY_SHARE
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
-from sluice_judge.pairs.unit_limits import find_min_samples
+from sluice_judge.pairs.unit_limits import Periods, find_min_samples, format_days, format_span
 from sluice_judge.pairs.units import Unit
 from sluice_judge.segments import blocks_safety, find_suspected_segment, get_overall_test
 

@@ -16,7 +16,7 @@ from sluice_judge.label import describe_mismatch
 from sluice_judge.pair_evidence import Concern, LabelProblem, PairEvidence
 from sluice_judge.pairs import table
 from sluice_judge.pairs.measure import Figure
-from sluice_judge.pairs.review_findings import list_review_figures
+from sluice_judge.pairs.review_sample import list_review_figures
 from sluice_judge.pairs.sample import UsableTally
 from sluice_judge.pairs.unpaired import UNPAIRED_TEXTS
 

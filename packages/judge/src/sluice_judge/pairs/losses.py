@@ -1,5 +1,7 @@
 """Metrics that are the mean of a loss per row."""
 
+from math import sqrt
+
 import numpy as np
 from sluice_core.api.gate import Gate
 from sluice_core.tally import ReviewRows
@@ -25,6 +27,9 @@ _PLAIN_CAP, _PLAIN_PROBABILITY = 1e4, float(np.finfo(float).eps)
 Source: `log_loss` of scikit-learn, which clips probabilities at the machine precision.
 """
 
+_MISSED_SIZE = 2.0
+"""The loss of such a label, in typical losses. Source: `tools/bench/judge/goals.py`."""
+
 
 def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> FloatArray:
     """Return absolute errors, with each label moved to within `cap` of the nearer prediction.
@@ -38,7 +43,7 @@ def compute_errors(rows: PairRows, labels: Values, cap: float | None = None) -> 
     return errors
 
 
-def compute_plain_errors(rows: PairRows, labels: Values) -> FloatArray:
+def _compute_plain_errors(rows: PairRows, labels: Values) -> FloatArray:
     """Return the absolute errors of the textbook metrics."""
     return compute_errors(rows, labels, _PLAIN_CAP * rows.outlier_limit)
 
@@ -176,7 +181,7 @@ class AbsoluteError(ScoreLoss):
 
     @override
     def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
-        return compute_plain_errors(rows, labels)
+        return _compute_plain_errors(rows, labels)
 
 
 class SquaredError(ScoreLoss):
@@ -190,7 +195,7 @@ class SquaredError(ScoreLoss):
 
     @override
     def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
-        return np.square(compute_plain_errors(rows, labels))
+        return np.square(_compute_plain_errors(rows, labels))
 
     @override
     def sum_excess(self, rows: PairRows, labels: Values, is_counted: BoolArray) -> FloatArray:
@@ -265,3 +270,32 @@ class Ranking(Measure):
 
 def _compute_negative_share(sample: Sample) -> float:
     return 1.0 - float(sample.losses[0]) / (sample.rows + 1.0)
+
+
+class PinballLoss(ScoreLoss):
+    """The error times the quantile if the forecast is too low, or times the rest if it is not."""
+
+    is_numeric = True
+    needs_setting = "quantile"
+
+    @override
+    def compute_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return _weigh_sides(rows, labels) * compute_errors(rows, labels)
+
+    @override
+    def compute_plain_losses(self, rows: PairRows, labels: Values) -> FloatArray:
+        return _weigh_sides(rows, labels) * _compute_plain_errors(rows, labels)
+
+    @override
+    def score(self, test: GateHypotheses, moments: FloatArray, gain: Gain) -> float:
+        """Add the variance of the labels beyond the quantile that a small table may have missed."""
+        score, (total, squares) = super().score(test, moments, gain), map(float, gain.sums(moments))
+        if not (score and moments[1]):
+            return score
+        return score / sqrt(1 + _MISSED_SIZE * moments[3] / moments[1] * abs(total) / squares)
+
+
+def _weigh_sides(rows: PairRows, labels: Values) -> FloatArray:
+    quantile = rows.query.quantile
+    assert quantile
+    return np.where(labels > rows.scores, quantile, 1 - quantile)

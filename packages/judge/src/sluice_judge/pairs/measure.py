@@ -1,4 +1,9 @@
-"""The base class of metrics on pairs, which compares the mean of a loss per row."""
+"""The base class of metrics on pairs, which compares the mean of a loss per row.
+
+A correction, added to the moments of the limited losses, gives the sums of the plain losses. Its
+squares and products are those of stable's limited loss and the plain difference between the models.
+A wild label, which both models miss, thus adds little variance.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping
@@ -15,7 +20,7 @@ from sluice_core.text import format_count
 from sluice_core.types import KpiSums
 
 from sluice_judge.counts import describe_metric
-from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_judge.e_values import BoolArray, FloatArray, find_limit
 from sluice_judge.error_gain import Gain, find_effect, gain_within
 from sluice_judge.evidence import Effect, Evidence
 from sluice_judge.formatting import format_effect
@@ -23,16 +28,20 @@ from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.late_harm import SUSPICIOUS_E
 from sluice_judge.one_look import SUSPICIOUS_P, log_inverse_p, score_mean, score_unbounded
 from sluice_judge.pair_evidence import Concern
-from sluice_judge.pairs.rows import PairRows, Values
+from sluice_judge.pairs.rows import PairRows, Places, Values
 from sluice_judge.pairs.units import Unit, Units
 from sluice_judge.pairs.wealth import Bet, bet_on_bounded, bet_on_mean, bet_on_unbounded
-from sluice_judge.search import find_limit
 from sluice_judge.unbounded_mean import MIN_EFFECTIVE_SIZE
 
 _STARTS = 320
 """An upper bound on the cohort boundaries of one attempt: 32, and 16 more for each doubling."""
 SMALLEST_MARGIN = 0.25
 """Earlier losses leave at least this share of the margin, so that a proof stays possible."""
+
+SUMS = slice(1, 3)
+"""The parts of a correction for the sums of stable and of the candidate."""
+WIDTH = 12
+"""The second half repeats the first for rows in which only stable's loss is limited."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -351,3 +360,21 @@ def split_moments(moments: FloatArray) -> tuple[KpiSums, KpiSums]:
         KpiSums(count=round(count), total=stable, squares=stable_squares),
         KpiSums(count=round(count), total=candidate, squares=squares),
     )
+
+
+def find_corrections(
+    measure: Measure,
+    rows: PairRows,
+    labels: Values,
+    limited: FloatArray | BoolArray,
+    is_counted: BoolArray,
+) -> tuple[Places, FloatArray]:
+    """Return the rows whose losses are limited, and their corrections as columns."""
+    plain = measure.compute_plain_losses(rows, labels)
+    if plain is None:
+        return np.zeros(0, dtype=np.intp), np.zeros((WIDTH, 0))
+    places = np.flatnonzero(is_counted & (plain != limited).any(axis=0))
+    (stable, candidate), (old, new) = limited[:, places], plain[:, places] - limited[:, places]
+    shift, none = new - old, np.zeros(len(places))
+    found = np.stack((none, old, new, none, shift * (2 * candidate + shift), stable * shift))
+    return places, np.vstack((found, found * ((new == 0) & (old > 0))))

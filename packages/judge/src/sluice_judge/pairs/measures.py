@@ -4,7 +4,7 @@ from collections.abc import Mapping
 
 from sluice_core.api.metric import Metric
 
-from sluice_judge.pairs import capacity, custom, losses, pinball, recall, total, weighted
+from sluice_judge.pairs import capacity, custom, losses, recall, total, weighted
 from sluice_judge.pairs.measure import Measure
 
 _UNWEIGHTED: Mapping[str, Measure] = {
@@ -18,7 +18,7 @@ _UNWEIGHTED: Mapping[str, Measure] = {
     Metric.DETECTION: recall.Detection(),
     Metric.CLASS_RECALL: recall.ClassRecall(),
     Metric.PREDICTED_TOTAL: total.PredictedTotal(),
-    Metric.PINBALL_LOSS: pinball.PinballLoss(),
+    Metric.PINBALL_LOSS: losses.PinballLoss(),
     Metric.TOP_PRECISION: capacity.TopPrecision(),
     Metric.CUSTOM_LOSS: custom.CustomLoss(),
 }

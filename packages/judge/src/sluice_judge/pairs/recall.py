@@ -10,7 +10,7 @@ from sluice_core.tally import ReviewRows
 from sluice_core.text import format_count, to_one_line
 from typing_extensions import override
 
-from sluice_judge.e_values import BoolArray, FloatArray
+from sluice_judge.e_values import BoolArray, FloatArray, find_limit
 from sluice_judge.error_gain import Gain
 from sluice_judge.evidence import Effect
 from sluice_judge.formatting import format_ratio
@@ -26,7 +26,6 @@ from sluice_judge.pairs.wealth import (
     find_lowest_ratio,
     gain_over_ratio,
 )
-from sluice_judge.search import find_limit
 
 _FLAG_ALPHA = 0.2
 """The share of alpha for the bound on flagged rows, which needs no labels."""

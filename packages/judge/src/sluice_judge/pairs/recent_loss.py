@@ -16,8 +16,7 @@ from sluice_judge.one_look import convert_t
 from sluice_judge.pair_evidence import PairEvidence, RecentLoss
 from sluice_judge.pairs import table
 from sluice_judge.pairs.rows import Places
-from sluice_judge.pairs.sample import UsableTally
-from sluice_judge.pairs.selection import find_ages
+from sluice_judge.pairs.sample import UsableTally, find_ages
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
 
 _RAISED, _KEPT = 3.0, 2.0

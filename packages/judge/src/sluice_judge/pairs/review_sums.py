@@ -12,8 +12,7 @@ from sluice_core.tally import ReviewedSample, ReviewRows, Sums, TallyQuery
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.error_gain import Gain
 from sluice_judge.pairs.clusters import estimate_design_effect
-from sluice_judge.pairs.measure import Measure
-from sluice_judge.pairs.plain import find_corrections
+from sluice_judge.pairs.measure import Measure, find_corrections
 from sluice_judge.pairs.rows import PairRows, Values, is_present
 from sluice_judge.pairs.table import compute_moments, sum_groups
 from sluice_judge.segments import OTHER

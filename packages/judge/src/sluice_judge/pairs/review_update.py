@@ -9,12 +9,11 @@ from sluice_core.types import LabelSums, Pairs, Verdict
 
 from sluice_judge.e_values import GREATEST_E
 from sluice_judge.evidence import Evidence
-from sluice_judge.hypothesis import ACCURACY, GateHypotheses
+from sluice_judge.hypothesis import ACCURACY, DETECTION, GateHypotheses
 from sluice_judge.label import is_mismatch
 from sluice_judge.late_harm import SUSPICIOUS_E
 from sluice_judge.pair_evidence import LIMIT_CONCERNS, Concern, ReviewEvidence
-from sluice_judge.pairs.measure import Proof
-from sluice_judge.pairs.review_plan import estimate_sample_size, needs_no_labels
+from sluice_judge.pairs.measure import SMALLEST_MARGIN, Proof
 from sluice_judge.pairs.review_sample import CAUTIOUS, HOPEFUL, ScaledSample
 from sluice_judge.pairs.review_sums import ALL, SIMILARITY, find_deciding_rows
 from sluice_judge.pairs.sample import UsableTally
@@ -29,6 +28,13 @@ _MOST_FLAGGED = 0.1
 """With more flagged rows, Cost needs fewer labels from a random sample."""
 _NEGLIGIBLE = 0.01
 _DIGITS = 6
+
+_MIXTURE_COST = 1.3
+"""A mixture of bets needs about this many times the rows of the best single bet."""
+_PRECISION = 0.5
+"""The assumed share of positives among flagged rows, until labels show it."""
+_FEWEST, _FIRST_GUESS, _MOST = 5, 300, 2_000
+"""Limits on the rows that are requested at once, and their number if nothing is known."""
 
 
 def judge_reviews(
@@ -46,7 +52,7 @@ def judge_reviews(
     narrow, random = (ScaledSample(test, usable, one) for one in (rows, ReviewRows.RANDOM))
     samples = [random] if rows is ReviewRows.RANDOM or usable.measure.by_class else [random, narrow]
     samples = [one for one in samples if one.drawn.size]
-    is_free = needs_no_labels(
+    is_free = _needs_no_labels(
         test, narrow.deciding / max(narrow.pairs, 1), usable.sample.earlier_loss
     )
     is_early = _is_early(test, usable, narrow.pairs)
@@ -226,7 +232,7 @@ def _plan(
     if after.review.basis and after.verdict is not Verdict.INCONCLUSIVE:
         sample = narrow if after.review.basis is narrow.rows else random
     log_safe = log(max(found[sample.rows].e_safe, 1.0)) if sample.rows in found else 0.0
-    needed = estimate_sample_size(sample, log_safe) if sample.pairs else 0
+    needed = _estimate_sample_size(sample, log_safe) if sample.pairs else 0
     is_complete = random.drawn.skipped <= _NEGLIGIBLE * random.drawn.labels
     return ReviewEvidence(
         is_similar=_is_similar(narrow, usable),
@@ -265,3 +271,58 @@ def _is_similar(sample: ScaledSample, usable: UsableTally) -> bool:
         return False
     loss, scale = sums[ALL]
     return loss <= (sample.test.margin - usable.sample.earlier_loss) * scale
+
+
+def _needs_no_labels(test: GateHypotheses, disagreement: float, earlier_loss: float = 0.0) -> bool:
+    """Return whether the worst case leaves half of the margin for later releases."""
+    return (
+        test.kind == ACCURACY
+        and test.margin > 0
+        and 2 * (earlier_loss + disagreement) <= test.margin
+    )
+
+
+def estimate_review_labels(
+    test: GateHypotheses, disagreement: float, flagged: float = 0.0
+) -> int | None:
+    """Return the labels for an equally good candidate, or None if no saving can be estimated.
+
+    Args:
+        test: The gate's test.
+        disagreement: The share of the rows on which the predictions differ.
+        flagged: For Detection, the share of the rows that either model flags.
+    """
+    if _needs_no_labels(test, disagreement):
+        return 0
+    if test.kind == ACCURACY and test.margin:
+        rows = _count_bets(disagreement**2, test.margin, -log(test.alpha_safe))
+        return ceil(max(rows, test.min_samples * disagreement))
+    if test.kind == DETECTION and test.margin and flagged:
+        positives = _count_bets(disagreement / flagged, test.margin, -log(test.alpha_safe))
+        return ceil(max(positives, test.min_samples) / _PRECISION)
+    return None
+
+
+def _estimate_sample_size(sample: ScaledSample, log_safe: float) -> int:
+    """Return the size at which an undecided sample is expected to decide."""
+    test, size, scaled = sample.test, sample.drawn.size, sample.scale(sample.drawn.known)
+    lacking = max(-log(test.alpha_safe) - max(log_safe, 0.0), 0.0)
+    share = (sample.deciding + 1) / (sample.pairs + 1)
+    least = test.min_samples * share
+    if sample.measure.only_positives:
+        least = test.min_samples * (size + 1) / (scaled.losses[0] + _PRECISION)
+    if sample.rows is not ReviewRows.DISAGREEMENTS or not test.margin:
+        more = max(size, _FIRST_GUESS) * lacking / -log(test.alpha_safe)
+    elif sample.measure.by_class:
+        more = size / 4
+    else:
+        margin = max(test.margin - scaled.earlier_loss, SMALLEST_MARGIN * test.margin)
+        more = _count_bets(scaled.design_effect * share**2, margin, lacking)
+    if least > size:
+        return ceil(min(max(least, size + more), size + _MOST))
+    return size + ceil(min(max(more, size / 20, _FEWEST), _MOST))
+
+
+def _count_bets(variance: float, mean: float, log_wealth: float) -> float:
+    """Return the bets that reach a wealth. Source: Kelly 1956, to second order."""
+    return _MIXTURE_COST * log_wealth * 2 * variance / mean**2

@@ -25,8 +25,7 @@ from sluice_judge.pairs.unit_choice import (
     MOMENT_SECONDS,
 )
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
-from sluice_judge.pairs.unit_variance import find_residuals, measure_days, measure_groups
-from sluice_judge.pairs.units import Unit, Units
+from sluice_judge.pairs.units import Unit, Units, find_residuals, measure_days, measure_groups
 
 _MAX_PERIODS, _UNUSUAL_DAYS = 32, 2
 _GROSS_RATIO, _GROSS_SCORE = 1.5, 3.0

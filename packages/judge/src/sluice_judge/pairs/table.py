@@ -15,8 +15,7 @@ from sluice_core.tally import Cohorts, ReviewTally, Tally, TallyQuery
 from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pair_evidence import MAX_GROUPS
 from sluice_judge.pairs.custom import start_checks, sum_checks
-from sluice_judge.pairs.measure import Measure
-from sluice_judge.pairs.plain import SUMS, find_corrections
+from sluice_judge.pairs.measure import SUMS, Measure, find_corrections
 from sluice_judge.pairs.rows import (
     FLAGGED_LEVEL,
     PairRows,

@@ -14,14 +14,15 @@ from sluice_judge.pairs import table
 from sluice_judge.pairs.measure import Measure, Sample
 from sluice_judge.pairs.rows import Places
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
-from sluice_judge.pairs.unit_variance import (
+from sluice_judge.pairs.units import (
     Spread,
+    Unit,
+    Units,
     find_cycle,
     find_residuals,
     measure_days,
     measure_groups,
 )
-from sluice_judge.pairs.units import Unit, Units
 
 MOMENT_SECONDS = 3 * 3600
 """A shadow up to this length, such as a batch, is judged on its rows. It covers only that time."""

@@ -24,8 +24,7 @@ from sluice_judge.pairs.losses import Accuracy
 from sluice_judge.pairs.measure import Proof, split_moments
 from sluice_judge.pairs.recent_loss import find_recent_loss
 from sluice_judge.pairs.review_update import judge_reviews
-from sluice_judge.pairs.sample import UsableTally
-from sluice_judge.pairs.selection import are_inverted, are_selective
+from sluice_judge.pairs.sample import UsableTally, are_inverted, are_selective
 from sluice_judge.pairs.unit_choice import MOMENT_SECONDS
 from sluice_judge.pairs.unit_limits import find_min_samples, limit_proof
 from sluice_judge.pairs.wealth import bet_on_errors

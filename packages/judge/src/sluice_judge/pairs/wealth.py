@@ -16,11 +16,11 @@ from sluice_judge.e_values import (
     BETS,
     BoolArray,
     FloatArray,
+    confidence_bound,
     exceeds_threshold,
     log_e_value,
 )
 from sluice_judge.error_gain import Gain
-from sluice_judge.search import confidence_bound
 from sluice_judge.unbounded_mean import MIN_EFFECTIVE_SIZE, TUNED, log_mixture
 
 Bet = Callable[[FloatArray, Gain], FloatArray]

@@ -12,9 +12,14 @@ from sluice_judge.pairs.rows import PairPage, compute_scores, is_comparable, is_
 from sluice_judge.pairs.unit_keys import DAY_SECONDS
 from sluice_judge.policy import AMOUNT
 from sluice_judge.tables import PairTable
-from sluice_judge.validity.copies import SAMPLE_ROWS, count_distinct, mix_keys
 from sluice_judge.validity.flaws import Flaw, list_flaws
-from sluice_judge.validity.rows import LabelledRows, split_models
+from sluice_judge.validity.rows import (
+    SAMPLE_ROWS,
+    LabelledRows,
+    count_distinct,
+    mix_keys,
+    split_models,
+)
 
 _Row = tuple[Any, ...]
 """The day, the label, both predictions, and both confidences or -1."""

@@ -5,15 +5,14 @@ it followed.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
 from functools import lru_cache
 from itertools import chain, combinations
 from math import fsum
+from operator import add
 
-from sluice_ledger.absolute_error import compute_absolute_error
-from sluice_ledger.aggregate import segment_sums
 from sluice_ledger.aggregate.commit_rows import (
     AccuracyChange,
     Answer,
@@ -28,14 +27,18 @@ from sluice_ledger.aggregate.commit_rows import (
     Outcome,
     PairChange,
     PairOfErrors,
+    PairSegment,
+    PairSum,
     RevisionPair,
     RowKey,
+    SegmentRows,
     ValueSum,
+    build_cohort,
 )
-from sluice_ledger.aggregate.segment_sums import find_cohort_sums, identify_cohort
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.label_parser import LabelParser, is_right, is_unknown_class
 from sluice_ledger.scopes import covers
+from sluice_ledger.score import compute_absolute_error
 
 _OUTCOMES = {
     (False, False): Outcome(same=1),
@@ -44,6 +47,9 @@ _OUTCOMES = {
     (True, True): Outcome(same=1, both_wrong=1),
 }
 """The outcome of a pair, by whether its first and its second revision were wrong."""
+
+Pair = Mapping[str, Answer]
+"""Two predictions for one row, by revision."""
 
 
 @dataclass(slots=True)
@@ -60,8 +66,8 @@ class Tally:
     def count_prediction(self, key: RowKey, revision: str, new: Answer) -> None:
         """Count a prediction that the row does not have yet."""
         if not new.mirrored:
-            self.rows.cohorts[identify_cohort(revision, new)] += 1
-            for total in find_cohort_sums(self.rows.segments, revision, new):
+            self.rows.cohorts[_identify_cohort(revision, new)] += 1
+            for total in _find_cohort_sums(self.rows.segments, revision, new):
                 total.answers += 1
         answers = self.existing.answers.setdefault(key, {})
         for other, old in answers.items():
@@ -109,7 +115,7 @@ class Tally:
             pair, day = identify_pair(two)
             self.rows.waiting[pair, day] -= 1
             if two[pair.first].segments or two[pair.second].segments:
-                segment_sums.add_waiting(self.rows.segments, two, day, -1)
+                add_waiting(self.rows.segments, two, day, -1)
             self._log_label(pair, two, None, label)
             outcome = _OUTCOMES[wrong[pair.first], wrong[pair.second]]
             self._count_labelled_pair(pair, two, label, outcome)
@@ -125,8 +131,8 @@ class Tally:
             was, is_wrong = (self._is_wrong(revision, answer, one) for one in (before, label))
             parser = self.find_parser(revision, answer)
             if not answer.mirrored and self._is_counted_by_class(answer, parser):
-                self.rows.classes[identify_cohort(revision, answer), before, was] -= 1
-                self.rows.classes[identify_cohort(revision, answer), label, is_wrong] += 1
+                self.rows.classes[_identify_cohort(revision, answer), before, was] -= 1
+                self.rows.classes[_identify_cohort(revision, answer), label, is_wrong] += 1
             if not answer.mirrored:
                 self.rows.corrected.add((answer.deployment, revision))
                 self._count_in_segments(revision, answer, before, -1, is_wrong=was)
@@ -137,7 +143,7 @@ class Tally:
                 AccuracyChange(key, answer.deployment, revision, is_wrong - was)
             )
             if not answer.mirrored:
-                cohort = identify_cohort(revision, answer)
+                cohort = _identify_cohort(revision, answer)
                 self.rows.labelled[cohort, was] -= 1
                 self.rows.labelled[cohort, is_wrong] += 1
         self._correct_pairs(key, answers, before, label)
@@ -154,7 +160,7 @@ class Tally:
                 change = Outcome(*(b - a for a, b in zip(old, new, strict=True)))
                 cancelled = tuple((-first, -second) for first, second in gone)
                 self.rows.pair_changes.append(PairChange(key, pair, change, cancelled + errors))
-                segment_sums.correct_pair(self.rows.segments, two, self.rows.pair_changes[-1])
+                correct_pair(self.rows.segments, two, self.rows.pair_changes[-1])
 
     def count_event(self, event: KpiEventValue) -> None:
         """Count a new event."""
@@ -182,8 +188,8 @@ class Tally:
             self._count_error(revision, answer, compute_absolute_error(answer.prediction, label))
 
     def _count_error(self, revision: str, answer: Answer, error: float) -> None:
-        self.rows.errors.setdefault(identify_cohort(revision, answer), []).append(error)
-        for total in find_cohort_sums(self.rows.segments, revision, answer):
+        self.rows.errors.setdefault(_identify_cohort(revision, answer), []).append(error)
+        for total in _find_cohort_sums(self.rows.segments, revision, answer):
             total.errors.append(error)
 
     def _count_labelled(self, key: RowKey, revision: str, answer: Answer, label: str) -> bool:
@@ -194,7 +200,7 @@ class Tally:
         if answer.mirrored:
             return is_wrong
         rows.completions.append(Completion(self.last, key, revision, answer, label))
-        cohort = identify_cohort(revision, answer)
+        cohort = _identify_cohort(revision, answer)
         rows.labelled[cohort, is_wrong] += 1
         if self._is_counted_by_class(answer, parser):
             rows.classes[cohort, label, is_wrong] += 1
@@ -213,7 +219,7 @@ class Tally:
             label, chain([self.find_parser(revision, answer)], others)
         ):
             return
-        for total in find_cohort_sums(self.rows.segments, revision, answer):
+        for total in _find_cohort_sums(self.rows.segments, revision, answer):
             total.labelled += sign
             total.wrong += sign * is_wrong
 
@@ -224,7 +230,7 @@ class Tally:
         if errors := self._pair_errors(pair, two, label):
             self.rows.pair_errors.setdefault(pair, []).extend(errors)
         if two[pair.first].segments or two[pair.second].segments:
-            segment_sums.add_pair(self.rows.segments, two, outcome, errors)
+            add_pair(self.rows.segments, two, outcome, errors)
 
     def _count_pair(self, pair: RevisionPair, two: dict[str, Answer], label: str | None) -> None:
         rows, first, second = self.rows, two[pair.first], two[pair.second]
@@ -234,7 +240,7 @@ class Tally:
             day = min(first.day, second.day)
             rows.waiting[pair, day] += 1
             if first.segments or second.segments:
-                segment_sums.add_waiting(rows.segments, two, day, 1)
+                add_waiting(rows.segments, two, day, 1)
 
     def _log_label(
         self, pair: RevisionPair, two: dict[str, Answer], before: str | None, label: str
@@ -307,3 +313,56 @@ def identify_pair(two: dict[str, Answer]) -> tuple[RevisionPair, date]:
 @lru_cache(maxsize=1024)
 def _build_pair(deployment: str, *revisions: str) -> RevisionPair:
     return RevisionPair(deployment, *sorted(revisions))
+
+
+def _identify_cohort(revision: str, answer: Answer) -> CohortKey:
+    """Return the cohort of a prediction."""
+    return build_cohort((answer.deployment, revision, answer.tick, answer.seen))
+
+
+def _find_cohort_sums(rows: SegmentRows, revision: str, answer: Answer) -> list[CohortSum]:
+    """Return the sums of each segment of a prediction, for the caller to add to."""
+    if not answer.segments:
+        return []
+    cohort = _identify_cohort(revision, answer)
+    return [rows.cohorts.setdefault((cohort, *tag), CohortSum()) for tag in answer.segments.items()]
+
+
+def add_waiting(rows: SegmentRows, two: Pair, day: date, change: int) -> None:
+    """Change the number of unlabelled pairs in each segment of a pair."""
+    for segment in _list_segments(two):
+        rows.waiting[segment, day] += change
+
+
+def add_pair(
+    rows: SegmentRows, two: Pair, outcome: Outcome, errors: Sequence[PairOfErrors]
+) -> None:
+    """Count a labelled pair. `outcome` and `errors` are ordered by revision name."""
+    for segment in _list_segments(two):
+        new, total = _orient(segment, outcome, errors), rows.pairs.setdefault(segment, PairSum())
+        total.outcome = Outcome(*map(add, total.outcome, new.outcome))
+        total.errors += new.errors
+
+
+def correct_pair(rows: SegmentRows, two: Pair, change: PairChange) -> None:
+    """Apply a corrected label to each segment of a pair."""
+    for segment in _list_segments(two):
+        rows.corrections.append((change, segment, _orient(segment, change.change, change.errors)))
+
+
+def _list_segments(two: Pair) -> Sequence[PairSegment]:
+    (first, one), (second, other) = two.items()
+    if not (one.segments or other.segments):
+        return ()
+    return [
+        PairSegment(answer.deployment, revision, partner, *tag)
+        for revision, partner, answer in ((first, second, one), (second, first, other))
+        for tag in (answer.segments or {}).items()
+    ]
+
+
+def _orient(segment: PairSegment, outcome: Outcome, errors: Sequence[PairOfErrors]) -> PairSum:
+    if segment.other < segment.revision:
+        return PairSum(outcome, list(errors))
+    swapped = outcome._replace(worse=outcome.better, better=outcome.worse)
+    return PairSum(swapped, [(second, first) for first, second in errors])

@@ -3,24 +3,29 @@
 Invariant: a block keeps its body until a durable file has its rows. A file lists its blocks, so one
 that the database does not know, after a crash or a restore, is adopted instead of written again.
 """
+
 # ruff: noqa: S608 - all statements are built from constants
 
 import logging
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import AbstractContextManager, suppress
 from typing import Final
 
 import pyarrow as pa
 
 from sluice_ledger.aggregate.commit_rows import RowKey
-from sluice_ledger.archive import parquet, restore
+from sluice_ledger.archive import parquet
 from sluice_ledger.archive.catalog import NUMBERS, Catalog
 from sluice_ledger.archive.folder import FORGET_MISSING, name_day, name_file
 from sluice_ledger.archive.outcomes import spell_requests
+from sluice_ledger.archive.parquet import Tombstone, get_first
 from sluice_ledger.archive_status import LOST_FILES
 from sluice_ledger.batch import ALL_ROWS, sha256_digest
+from sluice_ledger.erasure import KEYED_BYTES
 from sluice_ledger.errors import StoreError
+from sluice_ledger.namespaces import SEPARATOR
+from sluice_ledger.scopes import strip_namespace
 from sluice_ledger.subject_index import SubjectIndex
 from sluice_ledger.subject_keys import SubjectKeys, mark_erasing
 
@@ -50,6 +55,13 @@ logger = logging.getLogger(__name__)
 
 Steps = Iterator[None]
 """Work that yields after each file, where the caller may stop it."""
+
+_CHECKED_AT_ONCE: Final = 2000
+_UNLINKED: Final = ("held_outcome", "input_request", "served_row", "unsampled")
+"""The tables with requests outside the sample, whose subjects only the archive may have."""
+_PAGE: Final = """
+SELECT DISTINCT request_id FROM {} WHERE request_id > :last ORDER BY request_id LIMIT 20000
+"""
 
 
 class Archiver:
@@ -185,7 +197,7 @@ class Archiver:
                 self._clean(name, table, size)
             yield
         if tombstones:
-            found = restore.find_erased_rows(self._catalog, tombstones, self._load_keys())
+            found = find_erased_rows(self._catalog, tombstones, self._load_keys())
             for namespace, rows in found.items():
                 self._erase_rows(namespace, rows)
         for name in later:
@@ -201,7 +213,7 @@ class Archiver:
         mask = [{ALL_ROWS, row}.isdisjoint(erased.get(request, ())) for request, row in rows]
         kept = table if all(mask) else table.filter(mask)
         is_complete = self._catalog.select(_IS_COMPLETE, name=name)
-        lost = 0 if is_complete else restore.count_lost(self._begin_subjects, kept)
+        lost = 0 if is_complete else count_lost(self._begin_subjects, kept)
         if all(mask):
             self._catalog.register(name, table, size, lost)
         else:
@@ -248,3 +260,43 @@ class Archiver:
             keys = index.resolver.resolve_requests(namespace, requests)
             erased = index.find_erased(keys.values())
         return {one: erased[key] for one, key in keys.items() if key in erased}
+
+
+def find_erased_rows(
+    catalog: Catalog, tombstones: Collection[Tombstone], keys: SubjectKeys
+) -> dict[str, set[tuple[str, int]]]:
+    """Return by namespace the erased requests and rows that may still be in the database."""
+    wanted = {digest for _, digest, _ in tombstones}
+    marks = ((mark, one) for one in _list_requests(catalog) for mark in keys.list_marks(one))
+    digests = ((mark[:KEYED_BYTES].hex(), one) for mark, one in marks)
+    requests = {digest: one for digest, one in digests if digest in wanted}
+    found = defaultdict(set)
+    for namespace, digest, row in tombstones:
+        if digest in requests:
+            found[namespace].add((requests[digest], row))
+    return found
+
+
+def count_lost(
+    begin_subjects: Callable[[], AbstractContextManager[SubjectIndex]], table: pa.Table
+) -> int:
+    """Return the number of a file's sampled rows whose request the database lacks."""
+    namespace, deployment = get_first(table, "namespace"), get_first(table, "deployment")
+    lost = Counter(table["request_id"].filter(table["sampled"]).to_pylist())
+    requests = list(lost)
+    for start in range(0, len(requests), _CHECKED_AT_ONCE):
+        keys = spell_requests(namespace, requests[start : start + _CHECKED_AT_ONCE])
+        with begin_subjects() as index:
+            stored = index.list_scopes(keys)
+        for key, owner in stored:
+            if strip_namespace(owner) == deployment:
+                del lost[keys[key]]
+    return lost.total()
+
+
+def _list_requests(catalog: Catalog) -> Iterator[str]:
+    for table in _UNLINKED:
+        last = ""
+        while page := catalog.select(_PAGE.format(table), last=last):
+            yield from (key.partition(SEPARATOR)[2] or key for (key,) in page)
+            (last,) = page[-1]

@@ -1,23 +1,35 @@
-"""Queues a commit's predictions for the archive, and selects the sample for the database."""
+"""Queues a commit's predictions for the archive, and selects the sample for the database.
+
+The database cannot show that a deployment has predicted a row outside its sample. Once two
+deployments have predicted the same row, any row of one may therefore be a row of the other.
+"""
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from hashlib import sha256
-from itertools import compress
+from itertools import compress, permutations
 from operator import not_
 from typing import Any, Final
 
 from pydantic_core import to_json
 
 from sluice_ledger.aggregate.commit_rows import ExistingRows, RowKey, UnmatchedLabel
-from sluice_ledger.archive import held, outcomes, shared_ids
+from sluice_ledger.archive import outcomes
 from sluice_ledger.archive.outcomes import Selection
 from sluice_ledger.archive.policy import ArchivePolicy
-from sluice_ledger.batch import ALL_ROWS, BatchResult, RecordBatch, sha256_digest, split_subject
-from sluice_ledger.columns import Columns, PredictionColumns, to_columns
+from sluice_ledger.batch import (
+    ALL_ROWS,
+    BatchResult,
+    Columns,
+    PredictionColumns,
+    RecordBatch,
+    sha256_digest,
+    split_subject,
+    to_columns,
+)
 from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
 from sluice_ledger.namespaces import qualify
@@ -25,6 +37,7 @@ from sluice_ledger.own_documents import PUT_DOCUMENT
 from sluice_ledger.records import SHARED, Prediction
 from sluice_ledger.sampling import PROBE_RATE, select_sample
 from sluice_ledger.scopes import UNASSIGNED, covers, strip_namespace
+from sluice_ledger.snapshot import Execute
 from sluice_ledger.subject_index import SubjectIndex
 
 _FIELDS: Final = tuple(one for one in Prediction.__slots__ if one not in {"deployment", "revision"})
@@ -41,6 +54,10 @@ ON CONFLICT DO NOTHING RETURNING sequence
 """
 
 _RECEIPT = re.compile(r"([0-9a-f]{32})\.([0-9a-f]{32})")
+
+_KIND: Final = "shared-ids"
+"""An empty document of a deployment, named by the other one. The API does not expose it."""
+_PAIRS: Final = "SELECT deployment, name FROM document WHERE kind = :kind"
 
 
 class Intake:
@@ -69,7 +86,7 @@ class Intake:
                 own[one.deployment].add(one.request_id)
                 predicted[one.deployment].add(one.request_id)
             if index.may_hold_outcomes:
-                released += held.release_outcomes(index, batch.namespace, own)
+                released += outcomes.release_outcomes(index, batch.namespace, own)
         if any(one.labels or one.events for one in batches) and self._has_sampled(policy):
             selections = [
                 outcomes.select_outcomes(index, one, predicted, self._is_sampled, self._now)
@@ -82,11 +99,9 @@ class Intake:
         """Add the deployments that sampling may hide, given the batches with their keys."""
         if self._policy is None:
             return
-        shared_ids.record_sharing(self._index.execute, existing, batches, self._now)
+        record_sharing(self._index.execute, existing, batches, self._now)
         if existing.labels or any(one.labels for one in batches):
-            existing.hidden_users = shared_ids.find_hidden_users(
-                self._index.execute, self._is_sampled
-            )
+            existing.hidden_users = find_hidden_users(self._index.execute, self._is_sampled)
 
     def count_labels(
         self,
@@ -237,3 +252,27 @@ def _split_revisions(rows: PredictionColumns) -> Iterator[tuple[Sequence[int], C
 def _encode(value: Any) -> bytes:
     """Validation also accepts NumPy's numbers, and any mapping of segments."""
     return to_json(value, fallback=lambda one: dict(one) if hasattr(one, "keys") else float(one))
+
+
+def record_sharing(
+    execute: Execute, existing: ExistingRows, batches: Sequence[RecordBatch], now: float
+) -> None:
+    """Record the deployments that have a stored or new prediction of the same row."""
+    users = defaultdict[tuple[str, int], set[str]](set)
+    for key, answers in existing.answers.items():
+        users[key].update(one.deployment for one in answers.values())
+    for one in (one for batch in batches for one in batch.predictions):
+        users[one.request_id, one.row].add(one.deployment)
+    pairs = {pair for own in users.values() if len(own) > 1 for pair in permutations(own, 2)}
+    for deployment, other in sorted(pairs):
+        values = {"kind": _KIND, "deployment": deployment, "name": other}
+        execute(PUT_DOCUMENT, {**values, "body": "", "now": now})
+
+
+def find_hidden_users(execute: Execute, is_sampled: Callable[[str], bool]) -> dict[str, set[str]]:
+    """Return `ExistingRows.hidden_users`."""
+    found: dict[str, set[str]] = {}
+    for deployment, other in execute(_PAIRS, {"kind": _KIND}):
+        if is_sampled(strip_namespace(other)):
+            found.setdefault(deployment, set()).add(other)
+    return found

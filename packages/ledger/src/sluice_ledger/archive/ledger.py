@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from typing_extensions import override
 
 from sluice_ledger.archive.folder import Folder, name_day
-from sluice_ledger.archive.held import HOLD_SECONDS, release_outcomes
-from sluice_ledger.archive.outcomes import spell_requests
+from sluice_ledger.archive.outcomes import HOLD_SECONDS, release_outcomes, spell_requests
 from sluice_ledger.archive.policy import ArchivePolicy
 from sluice_ledger.archive_status import ArchiveStatus, find_scope, read_status
 from sluice_ledger.base import DatabaseLedger

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.catalog import Catalog
 from sluice_ledger.prediction_log import RequestPart
+from sluice_ledger.segments import format_tags, list_replacements
 from sluice_ledger.snapshot import Values
-from sluice_ledger.tags import format_tags, list_replacements
 
 
 def find_request(catalog: Catalog, scope: Values, request: str) -> Iterator[RequestPart]:

@@ -3,6 +3,9 @@
 Every write first updates the single row of `audit_head`, which serializes writers until they
 commit. Sequence numbers therefore have no gaps and are in commit order. The row also holds the
 tree's subtrees, so an append never depends on earlier entries, and never conceals a change to them.
+
+The original is redacted, because its hash covers the reason. Only the ledger makes the copy, so a
+token that may erase cannot change anything else.
 """
 
 import json
@@ -12,16 +15,16 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from sluice_ledger.audit.checkpoint import Checkpoint, parse_checkpoints
-from sluice_ledger.audit.entries import AuditEvent, AuditKind, AuditPage, AuditQuery
-from sluice_ledger.audit.masking import LEDGER_WRITER, build_masked_copy, name_masked_copy
+from sluice_ledger.audit.entries import AuditEntry, AuditEvent, AuditKind, AuditPage, AuditQuery
 from sluice_ledger.audit.records import (
     PERMANENT_KINDS,
     AuditRecord,
     EncodedEvent,
     LogPage,
+    MerkleTree,
     RecordPage,
     check_query,
     decode_record,
@@ -31,7 +34,6 @@ from sluice_ledger.audit.records import (
     hash_record,
     to_microseconds,
 )
-from sluice_ledger.audit.tree import MerkleTree
 from sluice_ledger.errors import LedgerError, RefusedError
 from sluice_ledger.mentions import Mentions
 from sluice_ledger.snapshot import Execute, Values
@@ -70,6 +72,17 @@ _CHECKPOINTS = """
 SELECT size, note FROM audit_checkpoint WHERE size > :after AND size <= :until ORDER BY size
 """
 _LAST_CHECKPOINT = "SELECT note FROM audit_checkpoint ORDER BY size DESC LIMIT 1"
+
+LEDGER_WRITER: Final = "ledger"
+_KINDS: Final = frozenset(
+    {
+        AuditKind.APPROVAL,
+        AuditKind.OVERRIDE,
+        AuditKind.ACTION,
+        AuditKind.VERDICT,
+        AuditKind.CLEARANCE,
+    }
+)
 
 
 class SqlAuditLog(ABC):
@@ -154,7 +167,7 @@ class SqlAuditLog(ABC):
             raise _refuse_redaction(f"there is no entry {sequence}")
         if (kind := found[0].kind) in PERMANENT_KINDS:
             raise _refuse_redaction(f"entry {sequence} is a {kind} entry, which verification needs")
-        key = {"id": name_masked_copy(sequence), "kind": kind, "namespace": found[0].namespace}
+        key = {"id": _name_masked_copy(sequence), "kind": kind, "namespace": found[0].namespace}
         copies = () if found[0].body else execute(_COPY, key | {"writer": LEDGER_WRITER})
         return self._find_redactable(execute, copies[0][0]) if copies else found[0]
 
@@ -314,3 +327,35 @@ def _copy_refusal(record: AuditRecord) -> EncodedEvent | None:
 
 def _refuse_redaction(cause: str) -> LedgerError:
     return LedgerError(f"cannot redact the audit log: {cause}", code="InvalidRedaction")
+
+
+def _name_masked_copy(sequence: int) -> str:
+    """Return the ID of the copy of an entry."""
+    return f"masked-{sequence}"
+
+
+def build_masked_copy(entry: AuditEntry, mentions: Mentions) -> AuditEvent | None:
+    """Return the copy, if it differs. An edited entry gets none, which would conceal the edit."""
+    if entry.kind not in _KINDS or entry.is_changed:
+        return None
+    if (data := mentions.mask_fields(entry.data)) == entry.data:
+        return None
+    return replace(entry.to_event(), id=_name_masked_copy(entry.sequence), data=data)
+
+
+def merge_masked_copies(entries: Iterable[AuditEntry]) -> list[AuditEntry]:
+    """Put each copy in the place of its original. The entries must be in the order of the log."""
+    merged: list[AuditEntry] = []
+    places: dict[str, int] = {}
+    for entry in entries:
+        place = places.get(entry.id) if entry.writer == LEDGER_WRITER else None
+        if place is None:
+            place = len(merged)
+            merged.append(entry)
+        else:
+            merged[place] = replace(
+                merged[place], actor=entry.actor, data=entry.data, is_redacted=entry.is_redacted
+            )
+        if entry.is_redacted:
+            places[_name_masked_copy(entry.sequence)] = place
+    return merged

@@ -20,8 +20,8 @@ from sluice_ledger.label_parser import LabelParser, parser_for
 from sluice_ledger.postgres.request_index import LOCATED, RequestIndex
 from sluice_ledger.records import Target
 from sluice_ledger.scopes import covers
+from sluice_ledger.segments import parse_tags
 from sluice_ledger.snapshot import Rows
-from sluice_ledger.tags import parse_tags
 from sluice_ledger.ticks import TICK_SECONDS
 
 _OF_REQUESTS = f"""{LOCATED} CROSS JOIN LATERAL (

@@ -23,11 +23,6 @@ from sluice_ledger.batch import BatchResult, RecordBatch
 from sluice_ledger.errors import ReadOnlyError, RefusedError, StoreError
 from sluice_ledger.namespaces import KeyDialect, KeyResolver
 from sluice_ledger.postgres import lookup, partition
-from sluice_ledger.postgres.backfill import (
-    MONITORING_VERSION,
-    backfill_aggregates,
-    backfill_labelled_answers,
-)
 from sluice_ledger.postgres.engine import (
     begin,
     build_engine,
@@ -35,7 +30,12 @@ from sluice_ledger.postgres.engine import (
     run_statement,
 )
 from sluice_ledger.postgres.erase import PostgresSubjects
-from sluice_ledger.postgres.migrate import migrate
+from sluice_ledger.postgres.migrate import (
+    MONITORING_VERSION,
+    backfill_aggregates,
+    backfill_labelled_answers,
+    migrate,
+)
 from sluice_ledger.postgres.monitoring import PostgresMonitoring
 from sluice_ledger.postgres.partition import has_dropped_days, make_days
 from sluice_ledger.postgres.request_index import STATE, RequestIndex, expire_requests

@@ -16,19 +16,17 @@ import uvicorn
 from sluice_base.listening import listen
 
 from sluice_ledger.archive.worker import ArchiveWorker
+from sluice_ledger.audit.checkpoint import read_secrets
 from sluice_ledger.audit.copies import Checkpointer, Keep, append_checkpoint
-from sluice_ledger.audit.keys import read_secrets
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.postgres.engine import check_url
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.retention import Retention
 from sluice_ledger.server.app import make_app
 from sluice_ledger.server.auth import Scope, TokenStore, generate_token, token_digest
-from sluice_ledger.server.backpressure import BodyMemoryLimit
 from sluice_ledger.server.config_map import ConfigMapCopy
-from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
-from sluice_ledger.server.group_commit import GroupCommitter
-from sluice_ledger.server.handling import Service
+from sluice_ledger.server.database import GroupCommitter, LedgerConnection, PartitionMaintenance
+from sluice_ledger.server.handling import BodyMemoryLimit, Service
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.settings import Settings, settings_of
 

@@ -2,8 +2,8 @@
 
 import asyncio
 import inspect
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from typing import Annotated, Any, TypeVar, cast
 
@@ -21,10 +21,8 @@ from sluice_ledger.batch import BatchResult
 from sluice_ledger.errors import Refusal
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.server.auth import Scope, TokenEntry, TokenStore
-from sluice_ledger.server.backpressure import BodyMemoryLimit
-from sluice_ledger.server.database import LedgerConnection, PartitionMaintenance
+from sluice_ledger.server.database import GroupCommitter, LedgerConnection, PartitionMaintenance
 from sluice_ledger.server.errors import HttpError
-from sluice_ledger.server.group_commit import GroupCommitter
 from sluice_ledger.server.metrics import Metrics
 from sluice_ledger.server.request_body import (
     BODY_SECONDS,
@@ -48,6 +46,40 @@ Body = TypeVar("Body", bound=BaseModel)
 Handler = Callable[..., Any]
 Scopes = Scope | tuple[Scope, ...]
 """A scope, or several that a token must have together."""
+
+RETRY_SECONDS = 1
+
+
+class BodyMemoryLimit:
+    """A memory budget for request bodies. Use it only from the event loop."""
+
+    def __init__(self, room_bytes: int, metrics: Metrics) -> None:
+        self._room = room_bytes
+        self._free = room_bytes
+        self._metrics = metrics
+
+    @contextmanager
+    def reserve(self, size: int) -> Iterator[None]:
+        """Reserve memory for one request body for the duration of the block.
+
+        Raises:
+            HttpError: The memory limit would be exceeded.
+        """
+        if size > self._free:
+            raise HttpError(
+                429,
+                f"the ledger is overloaded ({self._room - self._free} bytes are queued for the"
+                f" database) and did not store this request; retry in {RETRY_SECONDS} s",
+                retry_after=RETRY_SECONDS,
+                code="Overloaded",
+            )
+        self._free -= size
+        self._metrics.waiting_bytes.set(self._room - self._free)
+        try:
+            yield
+        finally:
+            self._free += size
+            self._metrics.waiting_bytes.set(self._room - self._free)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,7 +21,7 @@ from sluice_ledger.logs import FAILED, LATE, LoggedVersion, LogPolicy, locate_po
 from sluice_ledger.queries import MAX_MATURITY_SECONDS
 from sluice_ledger.records import Prediction, canonical_text
 from sluice_ledger.score import TINY, complement
-from sluice_ledger.server import json_items
+from sluice_ledger.server import request_body
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.request_body import describe_result, validate_items
 from sluice_ledger.validation import MAX_ROW, Name, Subject
@@ -113,7 +113,7 @@ def store_logs(
         StoreError: Nothing was stored.
     """
     policy = _read_policy(ledger, deployment, version)
-    items = json_items.parse_items(body, json_items.RECORDS)
+    items = request_body.parse_items(body, request_body.RECORDS)
     fit, refused = validate_items(items, LogIn.model_validate)
     if sum(one.count_rows() for one in fit.values()) > MAX_RECORDS:
         problem = f"body: too many rows; send at most {MAX_RECORDS} per request"

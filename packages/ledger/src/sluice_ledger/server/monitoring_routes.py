@@ -20,7 +20,7 @@ from sluice_ledger.monitoring import (
 )
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.served_rows import RowCheck, ServedRow
-from sluice_ledger.server import json_items
+from sluice_ledger.server import request_body
 from sluice_ledger.server.auth import Scope
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.handling import (
@@ -120,7 +120,7 @@ def _add_append(
 
     @app.add("POST", path, Scope.WRITE, *scopes, schema=schema, response_model=api_types.TakenOut)
     def append(body: bytes, namespace: Namespace = "") -> JSONResponse:
-        items = json_items.parse_items(body, json_items.RECORDS)
+        items = request_body.parse_items(body, request_body.RECORDS)
         fit, refused = validate_items(items, lambda one: record(**dict(model.model_validate(one))))
         new = store(app.ledger(namespace), list(fit.values()))
         known = len(fit) - new

@@ -3,14 +3,22 @@
 An invalid record is rejected individually, with its position. The other records are accepted.
 
 Source: CloudEvents 1.0.2, JSON event format, sections 3 (envelope) and 4 (batch).
+
+`time` is the default for `at`. `source` and `id` together are the default for `event_id`, because
+the specification defines them as an event's identity.
+
+Source: CloudEvents 1.0.2, section "Context Attributes".
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, fields, replace
-from typing import Annotated, Any, Generic, TypeVar
+from datetime import datetime
+from typing import Annotated, Any, Generic, Literal, NamedTuple, TypeVar
 
-from pydantic import BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
+from pydantic import AwareDatetime, BaseModel, ConfigDict, Field, TypeAdapter, ValidationError
 
 from sluice_ledger.api_types import (
     CLOUD_EVENT,
@@ -25,17 +33,25 @@ from sluice_ledger.api_types import (
     LabelIn,
     PredictionIn,
 )
-from sluice_ledger.batch import MAX_REPORTED, BatchResult, RecordBatch, find_subjects
-from sluice_ledger.columns import PredictionColumns, can_repeat, unpack_columns
+from sluice_ledger.batch import (
+    MAX_REPORTED,
+    BatchResult,
+    PredictionColumns,
+    RecordBatch,
+    can_repeat,
+    find_subjects,
+    unpack_columns,
+)
 from sluice_ledger.errors import Refusal
 from sluice_ledger.records import KpiEvent, Label, Prediction
-from sluice_ledger.server import json_items
 from sluice_ledger.server.auth import Scope
-from sluice_ledger.server.cloudevents import KPI_TYPE, LABEL_TYPE, parse_event
 from sluice_ledger.server.errors import HttpError
-from sluice_ledger.server.json_items import parse_items
-from sluice_ledger.server.media_types import is_json, parse_media_type
-from sluice_ledger.validation import build_refusal, can_keep_columns, can_keep_predictions
+from sluice_ledger.validation import (
+    build_refusal,
+    can_keep_columns,
+    can_keep_predictions,
+    format_errors,
+)
 
 BODY_BYTES = 8 << 20
 """The default size limit of a body."""
@@ -43,6 +59,96 @@ BODY_SECONDS = 30.0
 _MAX_VALUES_AT_ONCE = 10 * MAX_RECORDS
 _COLUMNS = TypeAdapter(dict[str, Any])
 Read = TypeVar("Read", bound=BaseModel)
+
+_MAX_VALUES = 10 * MAX_RECORDS
+"""Maximum number of objects and lists in one body, including those inside records."""
+_COMMA = re.compile(r"\s*,\s*")
+_DECODER = json.JSONDecoder()
+
+LABEL_TYPE, KPI_TYPE = "dev.sluice.label.v1", "dev.sluice.kpi.v1"
+NonEmpty = Annotated[str, Field(min_length=1)]
+
+
+class BodyFormat(NamedTuple):
+    """The JSON that surrounds the records in a body."""
+
+    opening: re.Pattern[str]
+    closing: re.Pattern[str]
+    form: str
+    """A description of the format for error messages."""
+
+
+RECORDS = BodyFormat(
+    re.compile(r'\s*\{\s*"records"\s*:\s*\[\s*'),
+    re.compile(r"\s*\]\s*\}\s*"),
+    'of the form {"records": […]}',
+)
+EVENT_ITEMS = BodyFormat(
+    re.compile(r"\s*\[\s*"), re.compile(r"\s*\]\s*"), "with a list of CloudEvents"
+)
+EVENT = BodyFormat(
+    re.compile(r"\s*(?=\{)"),
+    re.compile(r"\s*"),
+    f"with one CloudEvent; send a list of them as {CLOUD_EVENTS}",
+)
+
+
+def parse_items(body: bytes, body_format: BodyFormat) -> list[Any]:
+    """Return every record in the body as plain Python values.
+
+    Raises:
+        HttpError: The body is malformed or has too many records.
+    """
+    if body.count(b"{") + body.count(b"[") > _MAX_VALUES:
+        raise HttpError(
+            413, f"body: more than {_MAX_VALUES} objects; {_SIZE_ADVICE}", code="TooManyRecords"
+        )
+    items: list[Any] = []
+    try:
+        text = body.decode(json.detect_encoding(body), "surrogatepass")
+        for item in _iterate_items(text, body_format):
+            items.append(item)
+            if len(items) > MAX_RECORDS:
+                raise HttpError(
+                    413,
+                    f"body: more than {MAX_RECORDS} records; {_SIZE_ADVICE}",
+                    code="TooManyRecords",
+                )
+    except (ValueError, RecursionError) as error:
+        raise HttpError(
+            400, f"body: expected UTF-8 JSON {body_format.form}", code="InvalidBody"
+        ) from error
+    return items
+
+
+_SIZE_ADVICE = f"send at most {MAX_RECORDS} records per request"
+
+
+def _iterate_items(text: str, body_format: BodyFormat) -> Iterator[Any]:
+    place = _skip(body_format.opening, text, 0)
+    end = body_format.closing.match(text, place)
+    if end and end.end() > place:
+        _require_end(text, end.end())
+        return
+    while True:
+        item, place = _DECODER.raw_decode(text, place)
+        yield item
+        if end := body_format.closing.match(text, place):
+            _require_end(text, end.end())
+            return
+        place = _skip(_COMMA, text, place)
+
+
+def _skip(wanted: re.Pattern[str], text: str, place: int) -> int:
+    found = wanted.match(text, place)
+    if found is None:
+        raise ValueError(f"unexpected text at position {place}")
+    return found.end()
+
+
+def _require_end(text: str, place: int) -> None:
+    if place < len(text):
+        raise ValueError(f"extra text at position {place}")
 
 
 class Batch(BaseModel, Generic[Read]):
@@ -115,7 +221,7 @@ def parse_body(record_type: RecordType, content_type: str, body: bytes) -> Parse
     Raises:
         HttpError: The content type or the body as a whole is invalid.
     """
-    media = parse_media_type(content_type)
+    media = _parse_media_type(content_type)
     if media not in {*_FORMATS, COLUMNS} and is_json(media):
         media = JSON
     if record_type.path == PREDICTIONS and (whole := _parse_at_once(media, body)) is not None:
@@ -230,9 +336,9 @@ def _batch_factory(field: str, kept: type) -> Callable[[Sequence[Any]], RecordBa
 
 
 _FORMATS = {
-    JSON: json_items.RECORDS,
-    CLOUD_EVENT: json_items.EVENT,
-    CLOUD_EVENTS: json_items.EVENTS,
+    JSON: RECORDS,
+    CLOUD_EVENT: EVENT,
+    CLOUD_EVENTS: EVENT_ITEMS,
 }
 RECORD_TYPES = (
     RecordType(
@@ -263,3 +369,59 @@ RECORD_TYPES = (
         to_batch=_batch_factory("events", KpiEvent),
     ),
 )
+
+
+class CloudEvent(BaseModel):
+    """The CloudEvents envelope. Extension attributes are allowed and ignored."""
+
+    model_config = ConfigDict(frozen=True, extra="ignore", strict=True)
+
+    specversion: Literal["1.0"]
+    type: NonEmpty
+    source: NonEmpty
+    id: NonEmpty
+    time: Annotated[AwareDatetime, Field(strict=False)] | None = None
+    datacontenttype: str | None = None
+    data: dict[str, Any]
+
+
+def parse_event(item: object, event_type: str) -> dict[str, Any]:
+    """Return the fields of the record that an event carries.
+
+    Raises:
+        ValueError: The item is not a valid event of this type. The message names the attribute.
+    """
+    try:
+        event = CloudEvent.model_validate(item)
+    except ValidationError as error:
+        raise ValueError(f"CloudEvent: {format_errors(error)}") from None
+    if event.datacontenttype is not None and not is_json(event.datacontenttype):
+        raise ValueError("CloudEvent: datacontenttype: use a JSON type, such as application/json")
+    if event.type != event_type:
+        raise ValueError(
+            f"CloudEvent: type: this endpoint expects {event_type!r}, not {event.type!r}"
+        )
+    return {**_defaults(event, event_type), **event.data}
+
+
+def _defaults(event: CloudEvent, event_type: str) -> dict[str, Any]:
+    told: dict[str, Any] = {}
+    if event.time is not None:
+        told["at"] = _seconds(event.time)
+    if event_type == KPI_TYPE:
+        told["event_id"] = f"{event.source}#{event.id}"
+    return told
+
+
+def _seconds(time: datetime) -> float:
+    return time.timestamp()
+
+
+def _parse_media_type(content_type: str) -> str:
+    """Return the type and subtype in lower case."""
+    return content_type.partition(";")[0].strip().lower()
+
+
+def is_json(content_type: str) -> bool:
+    """Return whether the subtype is `json`, or ends in `+json`."""
+    return re.fullmatch(r"[^/]+/([^/]+\+)?json", _parse_media_type(content_type)) is not None

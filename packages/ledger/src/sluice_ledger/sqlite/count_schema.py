@@ -1,7 +1,15 @@
-"""The counts that gates query, added in version 7.
+"""The tables with the counts and pairs that gates query.
 
 The tables have the same columns as in PostgreSQL, whose migrations describe them, but no daily
 partitions. A list of errors is a BLOB of little-endian doubles.
+
+`tag` holds the segments of a row of `prediction`, and `seen`: the tick of the previous prediction
+that its user got from the deployment, -1 for a new user, or 0 without a user. A user's first
+prediction after some tick is the one whose `seen` is not after that tick. `visit` holds each user's
+latest tick.
+
+`block_tag` holds the same for a packed block, whose rows after the first have `seen` = `later`.
+`segment_waiting` counts unlabelled pairs, by the tags of `revision`.
 """
 
 _TRIGGERS = (
@@ -156,3 +164,75 @@ DROP TABLE pair;
 -- An older program would write records without counting them. It fails without this table's name.
 ALTER TABLE present RENAME TO position;
 """  # noqa: S608 - built from constants
+
+TAG_TABLES = """
+CREATE TABLE tag (
+    sequence INTEGER PRIMARY KEY,
+    seen     INTEGER NOT NULL,
+    segments TEXT
+);
+
+CREATE TABLE block_tag (
+    sequence INTEGER PRIMARY KEY,
+    seen     INTEGER NOT NULL,
+    later    INTEGER NOT NULL,
+    segments TEXT
+);
+
+CREATE TABLE visit (
+    subject    BLOB NOT NULL,
+    deployment TEXT NOT NULL,
+    tick       INTEGER NOT NULL,
+    PRIMARY KEY (subject, deployment)
+) WITHOUT ROWID;
+
+CREATE TABLE segment_waiting (
+    deployment TEXT NOT NULL,
+    revision   TEXT NOT NULL,
+    other      TEXT NOT NULL,
+    key        TEXT NOT NULL,
+    segment    TEXT NOT NULL,
+    pairs      INTEGER NOT NULL,
+    PRIMARY KEY (deployment, revision, other, key, segment)
+) WITHOUT ROWID;
+
+DROP VIEW labelled_answer;
+CREATE VIEW labelled_answer AS
+SELECT completion.deployment, completion.revision, completion.sequence, request_id,
+       row AS row_index, prediction, confidence, prediction.at, label,
+       (SELECT segments FROM tag WHERE tag.sequence = completion.answer) AS segments
+FROM completion CROSS JOIN prediction ON prediction.sequence = completion.answer
+CROSS JOIN label USING (request_id, row);
+"""
+
+PAIR_LOG_TABLES = """
+CREATE TABLE pair_log (
+    sequence   INTEGER NOT NULL,
+    deployment TEXT NOT NULL,
+    first      TEXT NOT NULL,
+    second     TEXT NOT NULL,
+    earliest   INTEGER NOT NULL,
+    known      INTEGER NOT NULL,
+    size       INTEGER NOT NULL,
+    entries    TEXT NOT NULL
+);
+CREATE INDEX pair_log_since ON pair_log (deployment, first, second, sequence, size);
+
+CREATE TABLE labelled_class (
+    known      INTEGER NOT NULL,
+    deployment TEXT NOT NULL,
+    revision   TEXT NOT NULL,
+    tick       INTEGER NOT NULL,
+    seen       INTEGER NOT NULL,
+    label      TEXT NOT NULL,
+    answers    INTEGER NOT NULL,
+    wrong      INTEGER NOT NULL
+);
+CREATE INDEX labelled_class_since ON labelled_class (deployment, revision, tick);
+
+ALTER TABLE position ADD COLUMN log_start INTEGER NOT NULL DEFAULT 0;
+UPDATE position SET log_start = last;
+
+-- An older program would write records without logging them. It fails without this column's name.
+ALTER TABLE moment RENAME COLUMN first TO earliest;
+"""

@@ -18,8 +18,8 @@ from sluice_ledger.aggregate.commit_rows import (
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.records import Score
+from sluice_ledger.segments import parse_tags
 from sluice_ledger.sqlite.predictions import read_latest, unpack_blocks
-from sluice_ledger.tags import parse_tags
 
 DAY = date.min
 """SQLite keeps records forever, so all of them belong to one day."""

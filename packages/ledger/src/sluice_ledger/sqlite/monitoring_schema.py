@@ -1,4 +1,4 @@
-"""The monitoring tables of the SQLite ledger, added in version 4.
+"""The tables that the monitor reads.
 
 `completion` lists served predictions that have a label, under the sequence number of whichever
 arrived last.
@@ -80,4 +80,89 @@ SELECT deployment, revision, MAX(label.sequence, prediction.sequence), predictio
 FROM label CROSS JOIN prediction USING (request_id, row) WHERE NOT mirrored;
 INSERT INTO activity
 SELECT deployment, revision, 'label', MAX(sequence), NULL FROM completion GROUP BY 1, 2;
+"""
+
+SERVED_TABLES = """
+CREATE TABLE served_log (
+    deployment TEXT NOT NULL,
+    revision   TEXT NOT NULL,
+    last       INTEGER NOT NULL,
+    checked    INTEGER NOT NULL,
+    PRIMARY KEY (deployment, revision)
+) WITHOUT ROWID;
+
+CREATE TABLE served_row (
+    deployment TEXT NOT NULL,
+    revision   TEXT NOT NULL,
+    sequence   INTEGER NOT NULL,
+    request_id TEXT NOT NULL,
+    row_index  INTEGER NOT NULL,
+    arrived    REAL NOT NULL,
+    size       INTEGER NOT NULL,
+    body       TEXT,
+    entities   TEXT,
+    checked    INTEGER,
+    verdict    TEXT,
+    culprit    TEXT,
+    PRIMARY KEY (deployment, revision, sequence)
+);
+CREATE UNIQUE INDEX served_key ON served_row (request_id, row_index, deployment, revision);
+CREATE INDEX served_checked ON served_row (deployment, revision, checked, sequence);
+CREATE INDEX served_culprit ON served_row (culprit, checked) WHERE culprit IS NOT NULL;
+CREATE INDEX served_age ON served_row (arrived);
+"""
+
+INPUT_TABLES = """
+CREATE TABLE recording (
+    deployment  TEXT PRIMARY KEY,
+    sample_rate REAL NOT NULL,
+    max_bytes   INTEGER NOT NULL,
+    retention   REAL NOT NULL,
+    row_count   INTEGER NOT NULL DEFAULT 0,
+    labelled    INTEGER NOT NULL DEFAULT 0,
+    size        INTEGER NOT NULL DEFAULT 0,
+    evicted     INTEGER NOT NULL DEFAULT 0,
+    dropped     INTEGER NOT NULL DEFAULT 0,
+    problem     TEXT NOT NULL DEFAULT '',
+    problem_at  REAL
+);
+
+CREATE TABLE input_block (
+    sequence   INTEGER PRIMARY KEY AUTOINCREMENT,
+    deployment TEXT NOT NULL,
+    arrived    REAL NOT NULL,
+    at         REAL NOT NULL,
+    size       INTEGER NOT NULL,
+    row_count  INTEGER NOT NULL,
+    head       TEXT NOT NULL,
+    subjects   TEXT,
+    requests   TEXT NOT NULL,
+    body       TEXT NOT NULL
+);
+CREATE INDEX input_block_order ON input_block (deployment, sequence);
+
+CREATE TABLE input_request (
+    request_id TEXT NOT NULL,
+    block      INTEGER NOT NULL,
+    deployment TEXT NOT NULL,
+    row_list   TEXT NOT NULL,
+    PRIMARY KEY (request_id, block)
+) WITHOUT ROWID;
+
+CREATE TABLE input_label (
+    block       INTEGER NOT NULL,
+    request_id  TEXT NOT NULL,
+    row_index   INTEGER NOT NULL,
+    label       TEXT NOT NULL,
+    labelled_by TEXT NOT NULL,
+    PRIMARY KEY (block, request_id, row_index)
+) WITHOUT ROWID;
+
+CREATE TABLE input_subject (
+    block      INTEGER NOT NULL,
+    subject    BLOB NOT NULL,
+    request_id TEXT NOT NULL,
+    PRIMARY KEY (block, request_id, subject)
+) WITHOUT ROWID;
+CREATE INDEX input_subject_key ON input_subject (subject);
 """

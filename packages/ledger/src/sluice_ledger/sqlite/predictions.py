@@ -23,9 +23,9 @@ from pydantic_core import from_json, to_json
 from sluice_ledger.aggregate.commit_rows import CommitRows, NewBlock
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.records import Score
+from sluice_ledger.segments import format_tags
 from sluice_ledger.snapshot import OF_REVISION, Values
-from sluice_ledger.sqlite.block_schema import BLOCK_ROWS
-from sluice_ledger.tags import format_tags
+from sluice_ledger.sqlite.schema import BLOCK_ROWS
 
 MIN_PACKED_ROWS = 64
 """Smaller blocks are stored as rows, which costs less than the rest of handling their request."""

@@ -13,18 +13,8 @@ had before they were corrected in a file before version 7.
 A new file gets the tables of version 6 and then those of later versions, like a migrated one.
 """
 
-from sluice_ledger.sqlite.archive_schema import ARCHIVE_TABLES
-from sluice_ledger.sqlite.audit_schema import AUDIT_TABLES
-from sluice_ledger.sqlite.block_schema import BLOCK_TABLES
-from sluice_ledger.sqlite.count_schema import COUNT_TABLES
-from sluice_ledger.sqlite.input_schema import INPUT_TABLES
-from sluice_ledger.sqlite.monitoring_schema import MONITORING_TABLES
-from sluice_ledger.sqlite.namespace_schema import NAMESPACE_TABLES
-from sluice_ledger.sqlite.pair_log_schema import PAIR_LOG_TABLES
-from sluice_ledger.sqlite.scope_schema import SCOPE_TABLES
-from sluice_ledger.sqlite.served_schema import SERVED_TABLES
-from sluice_ledger.sqlite.subject_schema import SUBJECT_TABLES
-from sluice_ledger.sqlite.tag_schema import TAG_TABLES
+from sluice_ledger.sqlite.count_schema import COUNT_TABLES, PAIR_LOG_TABLES, TAG_TABLES
+from sluice_ledger.sqlite.monitoring_schema import INPUT_TABLES, MONITORING_TABLES, SERVED_TABLES
 
 VERSION = 15
 COUNTS_VERSION = 7
@@ -111,6 +101,212 @@ CREATE TABLE pair (
     labelled   INTEGER NOT NULL,
     PRIMARY KEY (deployment, first, second)
 ) WITHOUT ROWID;
+"""
+
+BLOCK_ROWS = 256
+"""Maximum rows per block, and so per unpacking. This is part of the format: lookups rely on it."""
+
+BLOCK_TABLES = """
+CREATE TABLE block (
+    sequence    INTEGER PRIMARY KEY,
+    request_id  TEXT NOT NULL,
+    first_row   INTEGER NOT NULL,
+    size        INTEGER NOT NULL,
+    deployment  TEXT NOT NULL,
+    revision    TEXT NOT NULL,
+    mirrored    INTEGER NOT NULL,
+    at          REAL NOT NULL,
+    predictions TEXT NOT NULL,
+    confidences TEXT
+);
+CREATE UNIQUE INDEX block_key ON block (request_id, first_row);
+CREATE INDEX block_arrival ON block (deployment, revision, sequence);
+
+CREATE VIEW every_prediction AS
+SELECT * FROM prediction
+UNION ALL
+SELECT CAST(sequence + key AS INTEGER), request_id, CAST(first_row + key AS INTEGER), deployment,
+       revision, CAST(value AS TEXT), CAST(json_extract(confidences, '$[' || key || ']') AS REAL),
+       mirrored, at
+FROM block, json_each(predictions);
+"""
+
+NAMESPACE_TABLES = """
+CREATE TABLE namespace (name TEXT PRIMARY KEY) WITHOUT ROWID;
+
+CREATE TABLE deployment_owner (
+    deployment TEXT PRIMARY KEY,
+    namespace  TEXT NOT NULL
+) WITHOUT ROWID;
+
+CREATE TABLE claim (
+    day       TEXT NOT NULL,
+    digest    TEXT NOT NULL,
+    namespace TEXT NOT NULL,
+    qualified INTEGER NOT NULL,
+    PRIMARY KEY (digest, namespace)
+) WITHOUT ROWID;
+
+INSERT INTO deployment_owner
+SELECT deployment, name FROM document WHERE kind = 'state' ORDER BY written DESC
+ON CONFLICT DO NOTHING;
+INSERT INTO namespace SELECT DISTINCT namespace FROM deployment_owner;
+"""
+
+SCOPE_TABLES = """
+ALTER TABLE label ADD COLUMN deployment TEXT NOT NULL DEFAULT '*';
+ALTER TABLE event ADD COLUMN deployment TEXT NOT NULL DEFAULT '*';
+DROP INDEX label_key;
+CREATE UNIQUE INDEX label_key ON label (request_id, row, deployment);
+
+DROP VIEW labelled_answer;
+CREATE VIEW labelled_answer AS
+SELECT completion.deployment, completion.revision, completion.sequence, request_id,
+       row AS row_index, prediction, confidence, prediction.at, label,
+       (SELECT segments FROM tag WHERE tag.sequence = completion.answer) AS segments
+FROM completion CROSS JOIN prediction ON prediction.sequence = completion.answer
+CROSS JOIN label USING (request_id, row)
+WHERE label.deployment = (
+    SELECT MAX(own.deployment) FROM label AS own
+    WHERE own.request_id = prediction.request_id AND own.row = prediction.row
+      AND own.deployment IN (completion.deployment, '*')
+);
+"""
+
+SUBJECT_TABLES = """
+CREATE TABLE subject (
+    subject    BLOB NOT NULL,
+    request_id TEXT NOT NULL,
+    PRIMARY KEY (request_id, subject)
+) WITHOUT ROWID;
+CREATE INDEX subject_digest ON subject (subject);
+
+CREATE TABLE row_subject (
+    subject    BLOB NOT NULL,
+    request_id TEXT NOT NULL,
+    row_index  INTEGER NOT NULL,
+    PRIMARY KEY (request_id, row_index, subject)
+) WITHOUT ROWID;
+CREATE INDEX row_subject_digest ON row_subject (subject);
+
+CREATE TABLE erased (
+    request   BLOB NOT NULL,
+    day       TEXT NOT NULL,
+    row_index INTEGER NOT NULL,
+    PRIMARY KEY (request, row_index)
+) WITHOUT ROWID;
+
+CREATE TABLE erased_subject (
+    subject     BLOB PRIMARY KEY,
+    fingerprint TEXT NOT NULL
+) WITHOUT ROWID;
+
+CREATE TABLE subject_entity (name TEXT PRIMARY KEY) WITHOUT ROWID;
+
+CREATE TABLE subject_key (
+    day         TEXT NOT NULL,
+    number      INTEGER NOT NULL,
+    fingerprint TEXT PRIMARY KEY,
+    key_hex     TEXT
+) WITHOUT ROWID;
+INSERT INTO subject_key SELECT '9999-12-31', 0, 'unkeyed', NULL WHERE EXISTS (SELECT 1 FROM visit);
+"""
+
+AUDIT_TABLES = """
+CREATE TABLE audit_head (size INTEGER NOT NULL, subtrees TEXT NOT NULL);
+INSERT INTO audit_head VALUES (0, '');
+
+CREATE TABLE audit_entry (
+    sequence   INTEGER PRIMARY KEY,
+    id         TEXT NOT NULL,
+    kind       TEXT NOT NULL,
+    time       INTEGER NOT NULL,
+    arrived    INTEGER NOT NULL,
+    namespace  TEXT NOT NULL,
+    deployment TEXT NOT NULL,
+    digest     TEXT NOT NULL,
+    writer     TEXT NOT NULL,
+    commitment TEXT NOT NULL,
+    leaf       TEXT NOT NULL
+);
+CREATE UNIQUE INDEX audit_key ON audit_entry (id, kind, namespace);
+CREATE INDEX audit_kind ON audit_entry (kind, sequence);
+CREATE INDEX audit_deployment ON audit_entry (deployment, sequence);
+CREATE INDEX audit_digest ON audit_entry (digest, sequence);
+
+CREATE TABLE audit_body (
+    sequence INTEGER PRIMARY KEY,
+    salt     TEXT NOT NULL,
+    body     TEXT NOT NULL
+);
+
+CREATE TABLE audit_checkpoint (
+    size INTEGER PRIMARY KEY,
+    note TEXT NOT NULL
+);
+"""
+
+ARCHIVE_TABLES = """
+CREATE TABLE archive_block (
+    sequence   INTEGER PRIMARY KEY,
+    digest     BLOB NOT NULL UNIQUE,
+    namespace  TEXT NOT NULL,
+    deployment TEXT NOT NULL,
+    revision   TEXT NOT NULL,
+    arrived    REAL NOT NULL,
+    row_count  INTEGER NOT NULL,
+    sampled    INTEGER NOT NULL,
+    served     INTEGER NOT NULL,
+    body       BLOB
+);
+CREATE INDEX archive_block_waiting ON archive_block (sequence) WHERE body IS NOT NULL;
+CREATE INDEX archive_block_served ON archive_block (deployment, revision, arrived) WHERE served > 0;
+
+CREATE TABLE archive_file (
+    sequence   INTEGER PRIMARY KEY,
+    name       TEXT NOT NULL UNIQUE,
+    namespace  TEXT NOT NULL,
+    deployment TEXT NOT NULL,
+    row_count  INTEGER NOT NULL,
+    sampled    INTEGER NOT NULL,
+    size       INTEGER NOT NULL,
+    is_dirty   INTEGER NOT NULL DEFAULT false
+);
+CREATE INDEX archive_file_order ON archive_file (deployment, name);
+
+CREATE TABLE archive_key (
+    bucket INTEGER NOT NULL,
+    file   INTEGER NOT NULL,
+    hashes BLOB NOT NULL,
+    PRIMARY KEY (bucket, file)
+);
+
+CREATE TABLE archive_erasure (
+    sequence   INTEGER PRIMARY KEY,
+    hash       INTEGER NOT NULL
+);
+
+CREATE TABLE archive_problem (message TEXT PRIMARY KEY);
+
+CREATE TABLE unsampled (
+    sequence   INTEGER PRIMARY KEY,
+    request_id TEXT NOT NULL,
+    row_index  INTEGER NOT NULL DEFAULT -1,
+    arrived    REAL NOT NULL,
+    subject    BLOB
+);
+CREATE INDEX unsampled_request ON unsampled (request_id);
+CREATE INDEX unsampled_subject ON unsampled (subject) WHERE subject IS NOT NULL;
+
+CREATE TABLE held_outcome (
+    sequence   INTEGER PRIMARY KEY,
+    request_id TEXT NOT NULL,
+    row_index  INTEGER NOT NULL,
+    namespace  TEXT NOT NULL,
+    arrived    REAL NOT NULL,
+    body       TEXT NOT NULL
+);
+CREATE INDEX held_outcome_request ON held_outcome (request_id);
 """
 
 TABLES = (

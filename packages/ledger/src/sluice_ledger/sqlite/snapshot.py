@@ -8,9 +8,8 @@ from typing import Any
 
 from typing_extensions import override
 
-from sluice_ledger.absolute_error import sum_errors
 from sluice_ledger.records import Score, ScoreBins
-from sluice_ledger.score import MAX_SCORES, count_by_bin, parse_score
+from sluice_ledger.score import MAX_SCORES, count_by_bin, parse_score, sum_errors
 from sluice_ledger.snapshot import (
     OF_REVISION,
     SERVED_LATER,

@@ -24,9 +24,8 @@ from sluice_ledger.aggregate.commit_rows import ExistingRows, LedgerPosition
 from sluice_ledger.archive.intake import Intake
 from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import ArchivePolicy, read_policy
-from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects
+from sluice_ledger.batch import BatchResult, RecordBatch, find_block_subjects, from_blocks
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
-from sluice_ledger.columns import from_blocks
 from sluice_ledger.errors import LedgerError, RefusedError, StoreError
 from sluice_ledger.label_health import count_arrivals
 from sluice_ledger.label_parser import LabelParser, parser_for
@@ -36,9 +35,8 @@ from sluice_ledger.records import (
     Target,
 )
 from sluice_ledger.sqlite import expiry, lookup
-from sluice_ledger.sqlite.backfill import backfill_counts
 from sluice_ledger.sqlite.erase import SqliteSubjects
-from sluice_ledger.sqlite.migration import create_tables, migrate
+from sluice_ledger.sqlite.migration import backfill_counts, create_tables, migrate
 from sluice_ledger.sqlite.monitoring import SqliteMonitoring, run_statement
 from sluice_ledger.sqlite.schema import COUNTS_VERSION, VERSION
 from sluice_ledger.sqlite.snapshot import SqliteSnapshot

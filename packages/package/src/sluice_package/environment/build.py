@@ -1,15 +1,22 @@
 """Builds an environment with uv. Only an explicit command calls this, never a loader.
 
 An image is built with `python -m sluice_package.environment.build PYTHON_VERSION FILE`.
+
+uv can ignore a project only together with its private indexes, so a build uses a filtered copy.
 """
 
+import json
 import logging
 import os
 import re
 import shutil
 import sys
-from collections.abc import Callable
+import tomllib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
 from uuid import uuid4
 
 from sluice_base.environment import read_user_variables
@@ -22,7 +29,6 @@ from sluice_package.environment.store import (
     locate_environment,
     record_interpreter,
 )
-from sluice_package.environment.uv_project import ignore_version_rules
 from sluice_package.errors import PackageError
 
 _MAX_CAUSE = 600
@@ -34,6 +40,12 @@ _HINTS = {
     "pip": "check that your package index (UV_DEFAULT_INDEX) is reachable and has wheels of these"
     " versions, or specify an interpreter that has them with --python",
 }
+
+_VERSION_RULES: Final = frozenset(
+    {"override-dependencies", "constraint-dependencies", "exclude-dependencies"}
+)
+_LOCATIONS: Final = frozenset({"url", "index-url", "extra-index-url", "find-links", "cache-dir"})
+"""Settings that can be relative to the project."""
 
 
 def build_environment(
@@ -55,7 +67,7 @@ def build_environment(
     wanted = sys.executable if sys.version.startswith(f"{requirements.python}.") else None
     try:
         _run_uv("venv", "--no-project", "--python", wanted or requirements.python, str(folder))
-        with ignore_version_rules() as options:
+        with _ignore_version_rules() as options:
             _install(requirements.text, "--python", str(python), *options)
         test(python)
         return record_interpreter(requirements, python)
@@ -114,6 +126,56 @@ def _run_uv(*words: str, stdin: str = "") -> None:
             hint=_HINTS[words[0]],
             code="EnvironmentBuildFailed",
         )
+
+
+@contextmanager
+def _ignore_version_rules() -> Iterator[tuple[str, ...]]:
+    """Yield the options that make uv ignore the project's overrides and constraints."""
+    folder, settings = _find_project()
+    if _VERSION_RULES.isdisjoint(settings):
+        yield ()
+        return
+    kept = {
+        key: settings[key] for key in settings.keys() - _VERSION_RULES - {"workspace", "sources"}
+    }
+    with TemporaryDirectory(prefix="sluice-uv-") as copy:
+        Path(copy, "pyproject.toml").write_text(f"tool.uv = {_to_toml(kept, folder)}\n", "utf-8")
+        yield ("--project", copy)
+
+
+def _find_project() -> tuple[Path, dict[str, Any]]:
+    """Return the nearest folder with settings, or the root of the workspace that contains it."""
+    folders = (Path.cwd(), *Path.cwd().parents)
+    member = next((one for one in folders if (one / "pyproject.toml").is_file()), None)
+    for root in member.parents if member else ():
+        patterns = _read(root / "pyproject.toml").get("workspace", {}).get("members", ())
+        if any(path == member for one in patterns if Path(one).parts for path in root.glob(one)):
+            folders = (root,)
+            break
+    for folder in folders:
+        if settings := _read(folder / "uv.toml") or _read(folder / "pyproject.toml"):
+            return folder, settings
+    return Path(), {}
+
+
+def _read(file: Path) -> dict[str, Any]:
+    with suppress(OSError, ValueError, KeyError):  # uv reports an invalid file
+        document = tomllib.loads(file.read_text("utf-8"))
+        return document if file.name == "uv.toml" else dict(document["tool"]["uv"])
+    return {}
+
+
+def _to_toml(value: object, folder: Path, key: str = "") -> str:
+    if isinstance(value, dict):
+        pairs = (
+            f"{json.dumps(name)} = {_to_toml(one, folder, name)}" for name, one in value.items()
+        )
+        return f"{{{', '.join(pairs)}}}"
+    if isinstance(value, list):
+        return f"[{', '.join(_to_toml(one, folder, key) for one in value)}]"
+    if key in _LOCATIONS and ":" not in str(value):
+        value = folder / str(value)
+    return json.dumps(value, ensure_ascii=False, default=str)
 
 
 if __name__ == "__main__":

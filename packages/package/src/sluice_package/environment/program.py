@@ -100,7 +100,7 @@ def _exit_with_parent(lifeline: int) -> None:
 
 
 def _main() -> None:
-    sys.path[:] = _INSTALLED  # a neighbour such as model.py would hide a module of the user
+    sys.path[:] = _INSTALLED  # a neighbour such as worker.py would hide a module of the user
     connection = Connection(int(sys.argv[1]))
     os.set_inheritable(connection.fileno(), False)  # noqa: FBT003 - positional only
     threading.Thread(target=_exit_with_parent, args=(0,), daemon=True).start()

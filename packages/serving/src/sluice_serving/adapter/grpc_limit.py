@@ -26,8 +26,8 @@ from sluice_serving.grpc_size import check_message_size, reject_malformed
 from sluice_serving.http_body import MAX_SMALL_BYTES, DisconnectedError
 from sluice_serving.limits import read_body_limit
 from sluice_serving.memory_budget import WAIT_SECONDS, MemoryBudget, Share
-from sluice_serving.model_threads import shield_quietly
 from sluice_serving.request_id import FALLBACK_HEADER
+from sluice_serving.scheduler import shield_quietly
 
 _INFER = "/inference.GRPCInferenceService/ModelInfer"
 _STREAM = "/inference.GRPCInferenceService/ModelStreamInfer"

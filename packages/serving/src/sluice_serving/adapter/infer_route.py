@@ -15,9 +15,9 @@ from mlserver.utils import extract_headers, insert_headers
 from starlette.responses import Response
 
 from sluice_serving.adapter.messages import to_response
-from sluice_serving.json_response import encode_response
 from sluice_serving.json_rows import BodyFormat
 from sluice_serving.middleware import BODY, HEADERS
+from sluice_serving.response import encode_response
 from sluice_serving.served_model import ServedModel
 
 

@@ -44,17 +44,17 @@ from sluice_serving.adapter.shortcut import Shortcut
 from sluice_serving.adapter.tracing import patch_tracing
 from sluice_serving.admission import ARRIVED_AT
 from sluice_serving.asgi.protocol import note_arrival
-from sluice_serving.binary_tensors import InvalidBytesError, count_values, unpack_tensor
 from sluice_serving.errors import RejectedRequestError, RequestProblem, format_problems
 from sluice_serving.http_parser import HttpProtocol
 from sluice_serving.http_response import JSON, App, rewrite_headers
 from sluice_serving.interpreter import tune_interpreter
 from sluice_serving.json_rows import MAX_INPUTS
 from sluice_serving.limits import check_values
-from sluice_serving.model_threads import has_too_many_abandoned_threads, shield_quietly
 from sluice_serving.request_id import USER_HEADER, generate_request_id
+from sluice_serving.scheduler import has_too_many_abandoned_threads, shield_quietly
 from sluice_serving.served_model import ServedModel
 from sluice_serving.telemetry import trace_http
+from sluice_serving.tensors import InvalidBytesError, count_values, unpack_tensor
 from sluice_serving.text import encode_header, format_value
 from sluice_serving.trace import TraceLog
 

@@ -15,7 +15,6 @@ from typing_extensions import override
 
 from sluice_serving.admission import MAX_SHARED_BYTES, MAX_TINY_BYTES
 from sluice_serving.asgi.app import ModelApp
-from sluice_serving.caller_guard import GATEWAY_ONLY, find_refusal
 from sluice_serving.errors import HttpError, RejectedRequestError
 from sluice_serving.http_body import (
     MAX_SMALL_BYTES,
@@ -27,6 +26,7 @@ from sluice_serving.http_response import JSON, Receive, Scope, Send
 from sluice_serving.interpreter import release_memory
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.metrics import Outcome
+from sluice_serving.middleware import GATEWAY_ONLY, find_refusal
 from sluice_serving.model_service import check_request_id
 from sluice_serving.relay.links import LINK_HEADERS
 from sluice_serving.relay.model import REJECTIONS, RESPONSES, RelayedModel

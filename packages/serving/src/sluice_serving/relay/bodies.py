@@ -9,11 +9,11 @@ from urllib.parse import unquote_plus
 import orjson
 from sluice_package.extraction import UnreadableBodyError, parse_form
 
-from sluice_serving.binary_tensors import count_values
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.http_body import MAX_SMALL_BYTES
 from sluice_serving.limits import check_json_size, check_values
 from sluice_serving.request_body import JSON_LENGTH_HEADER, fill_binary_data
+from sluice_serving.tensors import count_values
 from sluice_serving.text import format_value
 
 _JSON_LENGTH = JSON_LENGTH_HEADER.encode()

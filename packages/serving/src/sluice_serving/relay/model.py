@@ -1,7 +1,11 @@
-"""The life cycle of a relay: its settings, the test request, and the health of its server."""
+"""The life cycle of a relay: its settings, the test request, and the health of its server.
+
+Each request finds cold CPU caches, so the same work is much cheaper for many requests together.
+"""
 
 import asyncio
 import json
+import logging
 import os
 import time
 from collections.abc import Callable, Container
@@ -23,17 +27,23 @@ from sluice_serving.http_response import JSON
 from sluice_serving.memory_budget import MemoryBudget, Share
 from sluice_serving.messages import Request, Response
 from sluice_serving.metrics import INTERFACES
-from sluice_serving.relay.backlog import Backlog
 from sluice_serving.relay.bodies import hide_values
-from sluice_serving.relay.credentials import Credentials, read_credentials
 from sluice_serving.relay.identity import digest_predictions
 from sluice_serving.relay.links import Links
 from sluice_serving.relay.service import RelayService
 from sluice_serving.relay.streams import is_streamed
-from sluice_serving.relay.upstream import SUCCESSES, Reply, Upstream, UpstreamError
+from sluice_serving.relay.upstream import (
+    SUCCESSES,
+    Credentials,
+    Reply,
+    Upstream,
+    UpstreamError,
+    read_credentials,
+)
 from sluice_serving.response import build_parameters, describe_inputs
 from sluice_serving.served_model import ServedModel
 from sluice_serving.settings import RuntimeSettings, load_settings
+from sluice_serving.trace import TraceLog
 
 ADMITTED_HEADER = "x-sluice-admitted"
 """Set by the gateway if `spec.access` has admitted the caller."""
@@ -47,6 +57,9 @@ MAX_QUOTED_LENGTH = 250
 REDIRECTS, REJECTIONS = range(300, 400), range(400, 500)
 RESPONSES = MemoryBudget(16 << 20, HTTPStatus.SERVICE_UNAVAILABLE)
 Reading = TypeVar("Reading")
+
+DELAY_SECONDS = 0.02
+_log = TraceLog(logging.getLogger("mlserver.sluice"))
 
 
 class RelayedModel(ServedModel):
@@ -262,3 +275,25 @@ class RelayedModel(ServedModel):
         except SettingsError as error:
             problem = f"still gets the previous credentials, because {error}"
             relay.problems.report(UpstreamError(problem, code=error.code))
+
+
+class Backlog:
+    """Short tasks that run in order. Use it only from the event loop."""
+
+    def __init__(self) -> None:
+        self._tasks: list[Callable[[], None]] = []
+
+    def add(self, task: Callable[[], None]) -> None:
+        """Run a task within `DELAY_SECONDS`."""
+        if not self._tasks:
+            asyncio.get_running_loop().call_later(DELAY_SECONDS, self.flush)
+        self._tasks.append(task)
+
+    def flush(self) -> None:
+        """Run the waiting tasks now."""
+        tasks, self._tasks = self._tasks, []
+        for task in tasks:
+            try:
+                task()
+            except Exception as error:  # noqa: BLE001 - the other requests must still be recorded
+                _log.note("Could not record a request", error)

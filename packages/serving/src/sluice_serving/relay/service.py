@@ -2,15 +2,18 @@
 
 import hashlib
 import json
+import logging
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from pathlib import Path
 from typing import Any
 
 import numpy as np
+from prometheus_client import Counter, Gauge
 from sluice_ledger.records import Target, canonical_text
 from sluice_package.extraction import (
     Expression,
@@ -31,13 +34,12 @@ from sluice_serving.http_body import MAX_SMALL_BYTES, BodyTooLargeError, decompr
 from sluice_serving.input_histogram import InputHistogram
 from sluice_serving.json_rows import NamedColumns, RecordRows
 from sluice_serving.limits import check_values, read_body_limit
-from sluice_serving.metrics import Outcome, RequestMetrics, register_histogram
+from sluice_serving.metrics import LABELS, Outcome, RequestMetrics, register_histogram
 from sluice_serving.model_service import check_request_id
 from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
 from sluice_serving.relay.bodies import parse_document, parse_form_or_document, parse_text
 from sluice_serving.relay.identity import Identity
-from sluice_serving.relay.problems import Problems
 from sluice_serving.relay.sample import build_package
 from sluice_serving.relay.settings import RelaySettings
 from sluice_serving.relay.upstream import Reply, UpstreamError
@@ -46,6 +48,7 @@ from sluice_serving.request_parser import RequestParser
 from sluice_serving.row_subjects import Digests, SubjectFinder
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.settings import RuntimeSettings
+from sluice_serving.text import escape_line
 from sluice_serving.traffic_recorder import TrafficRecorder
 
 MAX_FIELDS = 50
@@ -58,6 +61,20 @@ _ANY_SPELLING = {
     "columns": {},
 }
 """The server has accepted the request, so optional fields and numbers in strings are valid."""
+
+MAX_CAUSE_LENGTH = 500
+REPEAT_SECONDS = 30.0
+"""Each kind of problem is reported once in this time, which limits log lines and series."""
+KEEP_SECONDS = 300.0
+_CAUSE = (*LABELS, "cause")
+WAITING = Gauge("sluice_relay_waiting", "Time since which the server is unavailable", _CAUSE)
+PROBLEM = Gauge("sluice_relay_problem", "Time of a recent failure of the server", _CAUSE)
+FAILURES = Counter("sluice_relay_failures", "Failed predictions by error code", (*LABELS, "code"))
+STREAMS = Counter("sluice_relay_streams", "Streamed predictions by their end", (*LABELS, "end"))
+UNREADABLE = Counter(
+    "sluice_relay_unreadable_requests", "Served requests whose rows or ID were unreadable", LABELS
+)
+logger = logging.getLogger("mlserver.sluice")
 
 
 @dataclass(slots=True)
@@ -357,3 +374,68 @@ def _read_id(request: _Request, expression: Expression, document: Any) -> None:
             request.request_id = text
             return
     request.problem = f"{expression.name} selects no valid ID, so x-request-id is used"
+
+
+class Problems:
+    """The problems of the only revision in this process."""
+
+    def __init__(self, settings: RuntimeSettings, url: str) -> None:
+        self.waiting = f"{url} has not responded yet"
+        """Why the server is not ready, or no longer accepts connections."""
+        self.latest = ""
+        """The cause of a recent failure."""
+        self._labels, self._url = (settings.deployment, settings.revision), url
+        self._unreadable = UNREADABLE.labels(*self._labels)
+        self._reported: dict[str, float] = {}
+        self._failed_at = -inf
+
+    def set_waiting(self, problem: str) -> None:
+        """Report why the server is unavailable, or with an empty string that it is available."""
+        if (cause := problem and self._describe(problem)) != self.waiting:
+            self.waiting = cause
+            self._publish(WAITING, cause)
+
+    def count_failure(self, error: UpstreamError) -> None:
+        """Count a request for predictions that has none."""
+        FAILURES.labels(*self._labels, error.code).inc()
+        # The mistake of one caller must not hide why the server fails.
+        if error.code != "UpstreamRejected" or not self.latest:
+            self.report(error)
+
+    def count_stream(self, end: str) -> None:
+        """Count a streamed response that was `complete`, `failed` or `abandoned`."""
+        STREAMS.labels(*self._labels, end).inc()
+
+    def report(self, error: UpstreamError) -> None:
+        """Publish the cause of a failure."""
+        self._failed_at = time.monotonic()
+        if self._is_due(error.code):
+            self.latest = self._describe(str(error))
+            self._publish(PROBLEM, self.latest)
+
+    def count_unreadable_request(self, problem: str) -> None:
+        """Count a request that was recorded without its inputs, subjects or own ID."""
+        self._unreadable.inc()
+        if self._is_due("request"):
+            cause = escape_line(problem[:MAX_CAUSE_LENGTH])
+            logger.warning("A request was served, but is partly unreadable: %s", cause)
+
+    def expire(self) -> None:
+        """Forget a failure that has not recurred."""
+        if self.latest and time.monotonic() - self._failed_at > KEEP_SECONDS:
+            self.latest = ""
+            self._publish(PROBLEM, "")
+
+    def _describe(self, problem: str) -> str:
+        return escape_line(f"{self._url} {problem[:MAX_CAUSE_LENGTH]}")[:MAX_CAUSE_LENGTH]
+
+    def _is_due(self, kind: str) -> bool:
+        if is_due := time.monotonic() - self._reported.get(kind, -inf) > REPEAT_SECONDS:
+            self._reported[kind] = time.monotonic()
+        return is_due
+
+    def _publish(self, gauge: Gauge, cause: str) -> None:
+        gauge.clear()
+        if cause:
+            gauge.labels(*self._labels, cause).set_to_current_time()
+            logger.warning("%s", cause)

@@ -9,21 +9,22 @@ import ssl
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http import HTTPStatus
+from pathlib import Path
 from typing import NamedTuple, TypeAlias, cast
 from urllib.parse import urlsplit
 
 import httptools
+from sluice_base.allowlist import format_host, is_url_listed
 from sluice_base.network import accept_legacy_certificates
-from sluice_base.relay_secret import AUTHORITY
+from sluice_base.relay_secret import AUTHORITY, HEADER_RULE, HEADERS, HOSTS, TOKEN, parse_headers
 from typing_extensions import override
 
 from sluice_serving.errors import ServingError, SettingsError
 from sluice_serving.http_body import MAX_SMALL_BYTES
 from sluice_serving.limits import BODY_BYTES, read_body_limit
 from sluice_serving.memory_budget import Share
-from sluice_serving.relay.credentials import Credentials
 
 IDLE_SECONDS = 0.75
 """Far below the idle timeouts of servers (gunicorn: 2 s), so none closes as a request arrives."""
@@ -36,6 +37,49 @@ WITHOUT_BODY = frozenset({204, 304})
 _STATUSES, _ERRORS = range(200, 600), range(500, 600)
 Headers: TypeAlias = list[tuple[bytes, bytes]]
 IsStream: TypeAlias = Callable[[int, Headers], bool]
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Credentials:
+    """Headers that replace the caller's, and the only certificates to trust, if there are any."""
+
+    headers: dict[bytes, bytes] = field(default_factory=dict)
+    authority: str = ""
+
+    def occur_in(self, text: bytes) -> bool:
+        """Return whether a text repeats the value of a header, with or without its scheme."""
+        return any(value.split()[-1] in text for value in self.headers.values())
+
+
+def read_credentials(folder: Path, url: str) -> Credentials:
+    """Read a Secret that has a file for each key.
+
+    Raises:
+        SettingsError: It is not marked for this URL, or is invalid. No value is quoted.
+    """
+    hosts, token, lines, authority = (
+        _read_key(folder, key) for key in (HOSTS, TOKEN, HEADERS, AUTHORITY)
+    )
+    if not is_url_listed(url, hosts.replace(",", " ").split()):
+        raise _refuse(folder, f"is missing, or its key {HOSTS} does not list {format_host(url)}")
+    if not (token or lines or authority):
+        raise _refuse(folder, f"has none of the keys {TOKEN}, {HEADERS} and {AUTHORITY}")
+    if (headers := parse_headers(token, lines)) is None:
+        raise _refuse(folder, f"has an invalid header; {HEADER_RULE}")
+    return Credentials({name.encode(): one.encode() for name, one in headers.items()}, authority)
+
+
+def _read_key(folder: Path, key: str) -> str:
+    try:
+        return (folder / key).read_text(encoding="utf-8-sig", errors="replace").strip()
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise _refuse(folder, f"has the unreadable key {key}: {error.strerror}") from None
+
+
+def _refuse(folder: Path, problem: str) -> SettingsError:
+    return SettingsError(f"the Secret {folder.name} {problem}", code="InvalidRelaySecret")
 
 
 class UpstreamError(ServingError):

@@ -14,7 +14,7 @@ from sluice_operator.registry.uri import parse_alias
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import create_record, is_governed
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target, format_hint
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import Model, list_stable_revisions

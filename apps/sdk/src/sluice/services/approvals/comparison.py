@@ -16,7 +16,7 @@ from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.governance.evidence import METRICS, read_package_files
 from sluice_core.model_name import format_model
 from sluice_core.signing.envelope import report_malformed
-from sluice_core.signing.errors import SigningError
+from sluice_core.signing.keys import SigningError
 from sluice_core.text import format_count
 from sluice_package.layout import LINEAGE
 

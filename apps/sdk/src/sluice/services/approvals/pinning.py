@@ -13,7 +13,7 @@ from sluice_operator.registry.uri import parse_alias
 from sluice.services.approvals.attach import build_from_package
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.notices import inform
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import Model, list_revisions

@@ -39,19 +39,23 @@ from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.objective import choose_objective
 
 from sluice.services.approvals.attach import fetch_attestations, submit
-from sluice.services.approvals.backtests import describe_backtests
-from sluice.services.approvals.changes import describe_changes, describe_trade_offs
-from sluice.services.approvals.evidence import build_evidence, find_objective
+from sluice.services.approvals.evidence import (
+    build_evidence,
+    describe_backtests,
+    describe_changes,
+    describe_trade_offs,
+    find_objective,
+    list_verdicts,
+)
 from sluice.services.approvals.results import ApprovalRequest, Condition, Decision
-from sluice.services.approvals.verdicts import list_verdicts
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import list_policies
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import warn
 from sluice.services.policy.plan import format_step_end
 from sluice.services.rollouts.actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
+from sluice.services.rollouts.hypotheses import describe_verdicts
 from sluice.services.rollouts.status import is_up_to_date, open_rollouts
-from sluice.services.rollouts.verdict_wording import describe_verdicts
 from sluice.services.rollouts.waiting import Model, find_desired, list_revisions
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})

@@ -11,9 +11,8 @@ from typing import Final
 
 from sluice_base.text import Text
 from sluice_ledger.audit import AuditKind, AuditQuery
-from sluice_ledger.audit.checkpoint import Checkpoint
+from sluice_ledger.audit.checkpoint import Checkpoint, KeyAnnouncement, read_secrets
 from sluice_ledger.audit.copies import Checkpointer, append_checkpoint
-from sluice_ledger.audit.keys import KeyAnnouncement, read_secrets
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.server.auth import generate_token

@@ -1,7 +1,7 @@
 """Records what commands do in the audit log. An unavailable log delays an event, not a command."""
 
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -13,10 +13,11 @@ from sluice_base.text import Text
 from sluice_components.workspace import AUDIT_FOLDER
 from sluice_core.user import find_login, find_user
 from sluice_kube.errors import SluiceError
-from sluice_ledger.audit import AuditEvent, AuditKind
+from sluice_ledger.audit import AuditEvent, AuditKind, derive_event_id
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.audit.trainers import build_forwarded_event, select_trainer_reports
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.url import open_ledger
 from sluice_operator.local_mode.home import PENDING_AUDIT, Home
 
@@ -161,3 +162,36 @@ def _locate_pending(target: Target, role: str) -> tuple[EventFolder, str]:
     """Return the folder of the undelivered events that need a token, and their namespace."""
     folder, namespace = choose_installation(target).locate_pending_events(role)
     return EventFolder(folder), namespace
+
+
+def redact_entries(target: Target, url: str | None, entries: Collection[int], reason: str) -> int:
+    """Delete the actor and data of entries, and return how many still had them.
+
+    Raises:
+        LedgerError: The reason is empty, or an entry does not exist or cannot be redacted.
+    """
+    with open_named_ledger(target, url, "erase") as ledger:
+        count = ledger.redact_audit(entries, actor=find_actor(target), reason=reason)
+        if isinstance(ledger, SqliteLedger):  # also without new entries, so that a retry helps
+            ledger.purge()
+        return count
+
+
+def record_restore(target: Target, url: str | None, reason: str) -> None:
+    """Record that the ledger's database was restored to an earlier state.
+
+    Raises:
+        LedgerError: The reason is empty, or the log cannot be written.
+    """
+    if not reason.strip():
+        raise LedgerError("specify the reason for the restore", code="InvalidAuditEvent")
+    now = datetime.now(UTC)
+    event = AuditEvent(
+        id=derive_event_id(now),
+        time=now,
+        kind=AuditKind.RESTORE,
+        actor=find_actor(target),
+        data={"reason": reason},
+    )
+    with open_named_ledger(target, url, "training") as ledger:
+        ledger.append_audit([event])

@@ -9,8 +9,7 @@ from sluice_ledger.audit.checkpoint import Checkpoint, PublicKey
 from sluice_ledger.audit.copies import read_checkpoints
 from sluice_ledger.audit.log_file import Selection, export_pages, read_log, write_log
 from sluice_ledger.audit.records import LogPage
-from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
-from sluice_ledger.audit.verify import verify_log
+from sluice_ledger.audit.verify import AuditProblem, ProblemKind, verify_log
 from sluice_ledger.errors import LedgerError
 from sluice_package.atomic_write import replace_atomically
 

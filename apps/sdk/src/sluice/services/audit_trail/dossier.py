@@ -19,7 +19,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.audit.log_file import Selection
 from sluice_ledger.audit.records import AuditRecord
 from sluice_ledger.audit.trainers import ORIGIN_KINDS
-from sluice_ledger.audit.verdict import AuditProblem, ProblemKind
+from sluice_ledger.audit.verify import AuditProblem, ProblemKind
 from sluice_ledger.errors import LedgerError
 from sluice_package.layout import LINEAGE, METRICS
 
@@ -34,7 +34,7 @@ from sluice.services.audit_trail.results import AuditedModel, AuditGap, AuditRes
 from sluice.services.audit_trail.sections import BOM, MAX_ROWS, Material, Plain, build_sections
 from sluice.services.audit_trail.trail import AuditSource, AuditTrail, open_trail
 from sluice.services.installation.choice import choose_installation
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.messages.templates import render_report
 from sluice.services.monitor.incidents import read_incidents

@@ -21,7 +21,7 @@ from sluice_kube.resources import (
     namespace_of,
 )
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery, list_entries
-from sluice_ledger.audit.masking import merge_masked_copies
+from sluice_ledger.audit.sql import merge_masked_copies
 from sluice_ledger.audit.trainers import ORIGIN_KINDS, list_trainers
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger

@@ -1,8 +1,10 @@
 """`sluice rollout backtest`: runs a backtest on this machine, for local mode or a cluster."""
 
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any, cast
 
 from sluice_base.text import Text
 from sluice_components.errors import ComponentError
@@ -14,19 +16,56 @@ from sluice_components.project.load import load_project
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.types import REGISTRY_PREFIX, Verdict
+from sluice_kube.errors import ClusterError
 from sluice_kube.resources import Object
+from sluice_ledger.errors import LedgerError
+from sluice_ledger.interface import Ledger
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.rollout.status import Status
 
 from sluice.services.audit_log.events import find_actor
-from sluice.services.backtest.authors import OpenLedger, open_as_user
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
 from sluice.services.defaults import PROJECT_FILE
 from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.interface import Installation
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.rollouts.waiting import find_desired
+
+OpenLedger = Callable[[Installation, Object], AbstractContextManager[Ledger]]
+
+
+@contextmanager
+def open_as_user(installation: Installation, body: Object) -> Iterator[Ledger]:
+    """Use the trusted token where a policy requires it. The result reports if there is none."""
+    with ExitStack() as stack:
+        ledger = None
+        if "governance" in body["status"]:
+            with suppress(ClusterError):
+                ledger = stack.enter_context(installation.open_ledger("backtest"))
+        yield ledger or stack.enter_context(installation.open_ledger("training"))
+
+
+@contextmanager
+def open_as_training_job(installation: Installation, _body: Object) -> Iterator[Ledger]:
+    """Store no trusted result, even with direct access to the database or a stronger token."""
+    with installation.open_ledger("training") as ledger:
+        yield cast("Ledger", _UntrustedLedger(ledger))
+
+
+class _UntrustedLedger:
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._ledger, name)
+
+    def put_document(self, key: DocumentKey, body: str, version: int | None = None) -> int | None:
+        if key.kind is DocumentKind.TRUSTED_BACKTEST:
+            raise LedgerError("this author cannot store a trusted backtest", code="Forbidden")
+        return self._ledger.put_document(key, body, version)
 
 
 def backtest_here(

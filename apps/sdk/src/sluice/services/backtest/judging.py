@@ -11,9 +11,10 @@ import pandas as pd
 from sluice_base.masking import hide_passwords
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_core.api.metric import TALLY_METRICS
-from sluice_core.api.v1alpha1 import MirrorStep, Spec, Step, Strategy, StrategyType
-from sluice_core.backtest import BACKTEST, Backtest, RefitCheck, RefitResult
+from sluice_core.api.v1alpha1 import Metric, MirrorStep, Spec, Step, Strategy, StrategyType
+from sluice_core.backtest import BACKTEST, Backtest, BacktestSums, RefitCheck, RefitResult
 from sluice_core.phase import Phase
+from sluice_core.tally import TallyQuery
 from sluice_core.types import ModelComparison, Revision, Verdict
 from sluice_judge.explain.losses import choose_gate, explain_table
 from sluice_judge.explain.result import Explanation
@@ -26,13 +27,15 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_operator.rollout.backtest import (
     UNTRUSTED,
+    describe_gate,
     find_required_gates,
     judge_backtest,
     list_backtest_gates,
+    summarize_backtest,
 )
-from sluice_operator.rollout.backtest_findings import describe_gate, summarize_backtest
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.gate_defaults import fill_gate_defaults
+from sluice_operator.rollout.gates import get_gate_state
 from sluice_operator.rollout.queries import build_tally_query
 from sluice_operator.rollout.segment_columns import assign_columns
 from sluice_operator.rollout.status import Status
@@ -45,7 +48,6 @@ from sluice.services.backtest.submissions import (
     skip_if_untrusted,
     write_submissions,
 )
-from sluice.services.backtest.sums import sum_rows
 
 _EFFECTS: Final = {
     Verdict.SAFE.value: "Its rollout needs no new labels, but still has its shadow and guardrails.",
@@ -135,7 +137,7 @@ def build_backtest(trial: Trial, rows: ScoredRows) -> Backtest:
         notes=(*([f"Rows left out: {left_out}."] if left_out else []), *rows.notes),
         against_safe=rows.against_safe if labels else (empty,),
         against_harm=rows.against_harm,
-        sums=tuple(sum_rows(trial.spec, trial.status, rows)) if labels else (),
+        sums=tuple(_sum_rows(trial.spec, trial.status, rows)) if labels else (),
         refit=trial.refit,
     )
 
@@ -285,4 +287,32 @@ def _list_gates(spec: Spec, status: Status) -> Iterator[BacktestGate]:
             stable={one.name: float(one.stable) for one in figures},
             candidate={one.name: float(one.candidate) for one in figures},
             message=describe_gate(found),
+        )
+
+
+def _sum_rows(spec: Spec, status: Status, rows: ScoredRows) -> Iterator[BacktestSums]:
+    """Yield the sums for each gate on labelled pairs. They do not depend on the order of the rows.
+
+    Raises:
+        SpecError: A gate does not fit the models.
+    """
+    wanted: dict[tuple[str, TallyQuery], set[str]] = {}
+    for gate in list_backtest_gates(spec):
+        if query := build_tally_query(gate, status):
+            columns = rows.segments.keys() & list_columns(get_gate_state(gate, status).evidence)
+            wanted.setdefault((gate.metric, query), set()).update(columns)
+            if gate.metric is Metric.DETECTION:  # an accepted trade-off needs the other variant
+                other = replace(query, matches_flags=not query.matches_flags)
+                wanted.setdefault((gate.metric, other), set()).update(columns)
+    anchored = {gate.metric for gate in find_required_gates(spec)}
+    stable, anchor = (
+        rows.build_table(rows.stable),
+        rows.anchor and rows.build_table(rows.anchor),
+    )
+    for (metric, query), columns in wanted.items():
+        yield BacktestSums(
+            metric=metric,
+            query=query,
+            stable=stable.tally(metric, query, columns),
+            anchor=anchor.tally(metric, query) if anchor and metric in anchored else None,
         )

@@ -40,13 +40,13 @@ from sluice_package.package import ModelPackage
 from sluice_package.segments import read_segments
 
 from sluice.services.backtest.judging import Trial, count_labels, submit
-from sluice.services.backtest.new_rows import (
+from sluice.services.backtest.refit_check import (
     NewRows,
+    check_refit,
     compare_new_rows,
     find_main_revision,
     read_served,
 )
-from sluice.services.backtest.refit_check import check_refit
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.project import parse_source
 

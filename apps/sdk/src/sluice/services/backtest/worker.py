@@ -25,8 +25,8 @@ from sluice_pipelines.settings import FILE, ClusterSettings, load_settings
 
 from sluice.services.backtest.result import BacktestResult
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
-from sluice.services.installation.model_registry import tracking_uri
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.installation.registry import tracking_uri
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 
 _log = partial(print, file=sys.stderr)
 

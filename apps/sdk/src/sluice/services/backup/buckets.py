@@ -8,9 +8,9 @@ from typing import IO, Any, Final
 from sluice_core.text import format_count
 
 from sluice.services.backup.catalog import Backup
+from sluice.services.backup.choices import Part
 from sluice.services.backup.errors import LiveDataError, MissingError
 from sluice.services.backup.manifest import Contents, File
-from sluice.services.backup.part import Part
 from sluice.services.backup.s3 import Bucket, Download
 from sluice.services.backup.store import Restored
 from sluice.services.backup.streams import BLOCK_BYTES, Meter, Readable, copy

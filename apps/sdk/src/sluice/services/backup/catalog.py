@@ -7,15 +7,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum
-from typing import IO, Final
+from typing import IO, Any, Final, Literal
 
+from pydantic import AwareDatetime, BaseModel, ConfigDict
 from sluice_base.text import Text, format_size
 
-from sluice.services.backup.errors import BackupError, DamagedError, MissingError
+from sluice.services.backup.errors import BackupError, DamagedError, MissingError, RefusedError
 from sluice.services.backup.manifest import File, Manifest, NewerError, parse_manifest
 from sluice.services.backup.repository import MANIFEST, Repository
 from sluice.services.backup.streams import BLOCK_BYTES, Meter, MeteredReader, Report
-from sluice.services.backup.verification_record import RECORD, Verification, read_verification
 from sluice.services.defaults import LATEST_BACKUP
 
 LATEST: Final = LATEST_BACKUP
@@ -23,6 +23,56 @@ ABANDONED_AFTER: Final = timedelta(days=2)
 """An incomplete backup younger than this may still be in progress."""
 _NAME: Final = re.compile(r"\d{8}-\d{6}-\d{3}")
 _LONGEST_MANIFEST: Final = 16 << 20
+
+RECORD: Final = "verification.json"
+_LONGEST_RECORD: Final = 1 << 20
+
+COLUMNS = ("NAME", "STATE", "VERSION", "SIZE", "PARTS", "VERIFIED")
+
+
+class RestoredDump(BaseModel):
+    """The contents of a database after a test restore."""
+
+    model_config = ConfigDict(frozen=True)
+
+    name: str
+    tables: int
+    rows: int
+    rows_compared: bool
+    """False for a backup from a release that did not record row counts."""
+
+
+class Verification(BaseModel):
+    """What was verified, and the result."""
+
+    model_config = ConfigDict(frozen=True)
+
+    method: Literal["restore", "checksum"]
+    """`restore` only if the databases were restored, or if their restore failed."""
+    passed: bool
+    at: AwareDatetime
+    problem: str = ""
+    """The cause of the failure, or the reason why the databases were not restored."""
+    databases: tuple[RestoredDump, ...] = ()
+
+
+def read_verification(repository: Repository, backup: str) -> Verification | None:
+    """Return a backup's last verification, or None if it has no readable record."""
+    try:
+        with repository.read(backup, RECORD) as source:
+            return Verification.model_validate_json(source.read(_LONGEST_RECORD))
+    except (MissingError, RefusedError, PermissionError, ValueError):
+        return None
+
+
+def write_verification(repository: Repository, backup: str, verification: Verification) -> None:
+    """Record a verification. Matching checksums do not replace the result of a test restore."""
+    if verification.passed and verification.method == "checksum":
+        earlier = read_verification(repository, backup)
+        if earlier and earlier.method == "restore":
+            return
+    with repository.write(backup, RECORD) as target:
+        target.write(verification.model_dump_json(indent=2).encode())
 
 
 class State(StrEnum):
@@ -184,3 +234,50 @@ def _read_entry(repository: Repository, name: str) -> Entry:
             return Entry(name=name, state=State.DAMAGED, manifest=manifest, problem=problem)
     verification = read_verification(repository, name) if RECORD in sizes else None
     return Entry(name=name, state=State.COMPLETE, manifest=manifest, verification=verification)
+
+
+def describe(manifest: Manifest, verification: Verification | None) -> dict[str, Any]:
+    """Return a backup and its verification as JSON-compatible values."""
+    return _describe_manifest(manifest) | _describe_verification(verification)
+
+
+def describe_entry(entry: Entry) -> dict[str, Any]:
+    """Return an entry of the list as JSON-compatible values."""
+    details = _describe_manifest(entry.manifest) if entry.manifest else {}
+    details |= {"problem": str(entry.problem)} if entry.problem else {}
+    details |= _describe_verification(entry.verification)
+    return {"name": entry.name, "state": entry.state.value} | details
+
+
+def format_row(entry: Entry) -> tuple[str, ...]:
+    """Return the cells under `COLUMNS`. An entry without a manifest has only the first two."""
+    details: tuple[str, ...] = ()
+    if manifest := entry.manifest:
+        parts = ", ".join(dict.fromkeys(file.part for file in manifest.files))
+        method = entry.verification.method if entry.verification else "no"
+        verified = "failed" if entry.has_failed else method
+        details = manifest.version, format_size(manifest.size), parts, verified
+    return entry.name, entry.state.value, *details
+
+
+def format_effort(manifest: Manifest) -> str:
+    """Return the size of a backup, and how long its creation took."""
+    seconds = (manifest.finished_at - manifest.started_at).total_seconds()
+    return f"{format_size(manifest.size)}, {seconds:.0f} s"
+
+
+def format_verification(name: str, verification: Verification) -> str:
+    """Return which kind of verification a backup passed."""
+    if verification.method == "checksum":
+        return f"Backup {name} is intact: its checksums match, but no database was restored"
+    if all(database.rows_compared for database in verification.databases):
+        return f"Backup {name} is intact: its databases were restored, and row counts match"
+    return f"Backup {name} is intact: its databases were restored, without comparing rows"
+
+
+def _describe_manifest(manifest: Manifest) -> dict[str, Any]:
+    return manifest.model_dump(mode="json") | {"size": manifest.size}
+
+
+def _describe_verification(verification: Verification | None) -> dict[str, Any]:
+    return {"verification": verification.model_dump(mode="json") if verification else None}

@@ -4,30 +4,44 @@ An object and its status cannot be created in one request. The operator would tr
 ModelDeployment without a status as new and give all traffic to the model in its spec, which may be
 a candidate or a rejected model. Each deployment is therefore created with an annotation that makes
 the operator and monitor ignore it until its status and records are restored.
+
+A backup does not show how a rollout continued, and its candidate may have been rolled back since.
+An unfinished rollout is therefore restored as a rollback in progress, which the operator completes.
 """
 
 import gzip
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
+from http import HTTPStatus
 from itertools import filterfalse
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from sluice_base.text import Text
 from sluice_base.times import format_micro_timestamp
-from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_restoring
-from sluice_kube.client import KubernetesClient
-from sluice_kube.error_response import RequestInfo
-from sluice_kube.errors import InvalidError, NotFoundError
+from sluice_core.api.governance import PolicySpec
+from sluice_core.api.serving import TokenSource
+from sluice_core.api.trainingrun import TrainingState
+from sluice_core.controller.metadata import RESTORING_ANNOTATION, is_deleted, is_restoring
+from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
+from sluice_kube.client import KubernetesClient, build_path
+from sluice_kube.error_response import RequestInfo, error_from_response
+from sluice_kube.errors import InvalidError, KindNotInstalledError, NotFoundError
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
+    CLUSTER_GATE_TEMPLATE,
+    GATE_TEMPLATE,
     GOVERNANCE_POLICY,
+    INCIDENT,
     MODEL_APPROVAL,
+    MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     ROLLOUT_RUN,
     SECRET,
     TRAINING_RUN,
+    Kind,
     Object,
     name_of,
     namespace_of,
@@ -35,18 +49,9 @@ from sluice_kube.resources import (
 from sluice_monitor.retraining.runs import OWNER_ANNOTATION
 
 from sluice.services.backup.catalog import Backup
+from sluice.services.backup.choices import Part
 from sluice.services.backup.errors import BackupError, LiveDataError
 from sluice.services.backup.manifest import Contents, File
-from sluice.services.backup.part import Part
-from sluice.services.backup.restored_status import build_deployment_status, build_training_status
-from sluice.services.backup.saved_objects import (
-    KINDS,
-    RECORDS,
-    format_name,
-    governs,
-    read_objects,
-    send,
-)
 from sluice.services.backup.store import Restored
 from sluice.services.backup.streams import Report
 
@@ -67,6 +72,38 @@ APPROVALS_KEPT: Final = (
 )
 _DRY_RUN: Final = {"dryRun": "All", "fieldValidation": "Strict"}
 
+RECORDS: Final = (ROLLOUT_RUN, INCIDENT, TRAINING_RUN)
+"""Kinds that belong to a ModelDeployment. ModelMonitors and Seldon's objects are recreated.
+
+RolloutActions are omitted because they would run again. Their results are in the RolloutRun.
+"""
+GOVERNANCE: Final = (GOVERNANCE_POLICY, MODEL_ATTESTATION, MODEL_APPROVAL)
+KINDS: Final = {
+    kind.kind: kind
+    for kind in (
+        MODEL_DEPLOYMENT,
+        GATE_TEMPLATE,
+        CLUSTER_GATE_TEMPLATE,
+        SECRET,
+        *RECORDS,
+        *GOVERNANCE,
+    )
+}
+PAGE_SIZE: Final = 25
+"""Pages are small because one RolloutRun can approach a megabyte."""
+ROLE: Final = "the chart grants it to the Jobs sluice-backup and sluice-restore"
+
+DURING_ROLLOUT: Final = "Restored from backup {backup}, which was made during this rollout"
+DURING_BAKE: Final = "Restored from backup {backup}, which was made during the bake"
+RESTORED_CODE: Final = "RestoredFromBackup"
+_MEMORY: Final = (
+    *("phase", "since", "message", "decided", "attempt", "stable", "candidate", "previous"),
+    *("standby", "step", "retreat", "goingBack", "rejected", "history", "registry", "code"),
+    *("governance", "undoTarget", "identities"),
+)
+"""The status fields to restore. The rest (gates, conditions, timers, the last action) were observed
+in the old cluster."""
+
 
 class ClusterStore:
     """See `Store`."""
@@ -82,7 +119,7 @@ class ClusterStore:
         counts: Counter[str] = Counter()
         empty = set(self._namespaces)
         with gzip.GzipFile(fileobj=target, mode="wb", compresslevel=6) as lines:
-            for body in read_objects(self._cluster, self._namespaces):
+            for body in _read_objects(self._cluster, self._namespaces):
                 lines.write(json.dumps(body).encode() + b"\n")
                 counts[body["kind"]] += 1
                 empty.discard(namespace_of(body))
@@ -299,3 +336,121 @@ def _is_approval(body: Object) -> bool:
 
 def _read_origin(body: Object) -> str:
     return str(body["metadata"].get("annotations", {}).get(RESTORED_ANNOTATION, ""))
+
+
+def _read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterator[Plain]:
+    """Yield the objects to back up, owners first, from the given namespaces or from all.
+
+    Raises:
+        BackupError: A restore is in progress.
+        ClusterError: An object cannot be read.
+    """
+    places = tuple(dict.fromkeys(namespaces)) or ("",)
+    secrets: set[tuple[str, str]] = set()
+    yield from _read_governance(cluster, places)
+    for body in _list(cluster, MODEL_DEPLOYMENT, places):
+        if is_restoring(body):
+            raise BackupError(
+                f"ModelDeployment {format_name(body)} is being restored",
+                hint="finish the restore first",
+                code="RestoreInProgress",
+            )
+        if (tokens := body["spec"].get("access", {}).get("tokens")) is not None:
+            secrets.add((namespace_of(body), TokenSource.model_validate(tokens).secret_name))
+        yield body
+    found = (cluster.get(SECRET, *key) for key in sorted(secrets))
+    yield from (dict(secret) for secret in found if secret is not None)
+    yield from _list(cluster, CLUSTER_GATE_TEMPLATE, ("",))
+    for kind in (GATE_TEMPLATE, *RECORDS):
+        yield from _list(cluster, kind, places)
+
+
+def _read_governance(cluster: KubernetesClient, places: Sequence[str]) -> Iterator[Plain]:
+    """Yield the policies that govern the namespaces, then their attestations and approvals."""
+    # A cluster that is backed up before its upgrade lacks the CRDs.
+    with suppress(KindNotInstalledError, NotFoundError):
+        for body in _list(cluster, GOVERNANCE_POLICY, ("",)):
+            if any(not place or governs(body, place) for place in places):
+                yield body
+        for kind in (MODEL_ATTESTATION, MODEL_APPROVAL):
+            yield from _list(cluster, kind, places)
+
+
+def governs(policy: Object, namespace: str) -> bool:
+    """Return whether a GovernancePolicy matches a namespace."""
+    return PolicySpec(namespaces=policy["spec"]["namespaces"]).matches(namespace)
+
+
+def format_name(body: Object) -> str:
+    """Return `NAMESPACE/NAME`, or only the name for a cluster-scoped object."""
+    return "/".join(filter(None, (namespace_of(body), name_of(body))))
+
+
+def send(
+    cluster: KubernetesClient,
+    request: RequestInfo,
+    query: Mapping[str, str],
+    body: Plain | None = None,
+) -> Plain:
+    """Send a GET, or a POST if there is a body, with parameters that the client does not expose."""
+    method = "GET" if body is None else "POST"
+    answer = cluster.request(method, build_path(request), query=query, body=body)
+    if answer.code >= HTTPStatus.MULTIPLE_CHOICES:
+        raise error_from_response(request, answer.code, answer.headers, answer.body, ROLE)
+    return dict(json.loads(answer.body))
+
+
+def _list(cluster: KubernetesClient, kind: Kind, namespaces: Sequence[str]) -> Iterator[Plain]:
+    """Yield objects in name order, so that a RolloutRun precedes its pages."""
+    for namespace in namespaces:
+        request = RequestInfo(verb="list", kind=kind, namespace=namespace)
+        query = {"limit": str(PAGE_SIZE)}
+        while True:
+            page = send(cluster, request, query)
+            yield from (body for body in page["items"] if not is_deleted(body))
+            if not page["metadata"].get("continue"):
+                break
+            query["continue"] = page["metadata"]["continue"]
+
+
+def build_deployment_status(saved: Mapping[str, Any], backup: str, now: str) -> Plain:
+    """Return a status that routes all traffic to a fully rolled-out revision, or {} if none."""
+    if not saved.get("stable"):
+        return {}
+    status = {key: saved[key] for key in _MEMORY if key in saved}
+    traffic = saved.get("traffic", {})
+    status["traffic"] = {key: traffic[key] for key in ("epoch", "peakWeight") if key in traffic}
+    phase = saved["pause"]["phase"] if saved.get("pause") else saved["phase"]
+    if phase in TRIAL_PHASES and saved.get("goingBack"):  # an Undo needs no evidence
+        return status | {"phase": Phase.PREPARING.value, "since": now}
+    if phase in TRIAL_PHASES:
+        cause = DURING_ROLLOUT.format(backup=backup)
+        return _roll_back(status, Outcome.ROLLED_BACK, cause, now)
+    if phase == Phase.BAKING:
+        status["stable"], status["candidate"] = status.pop("previous"), status["stable"]
+        status["history"] = status.get("history", [])[:-1]
+        status.pop("undoTarget", None)
+        if earlier := saved.get("earlierUndoTarget"):
+            status["undoTarget"] = earlier
+        cause = DURING_BAKE.format(backup=backup)
+        return _roll_back(status, Outcome.UNDONE, cause, now)
+    return status
+
+
+def build_training_status(saved: Mapping[str, Any], backup: str, now: str) -> Plain:
+    """Return a status that starts or resumes no run. The monitor skips restored pending runs."""
+    if saved.get("state") == TrainingState.RUNNING:
+        message = f"it was running when backup {backup} was made"
+        ended = {"state": TrainingState.INTERRUPTED.value, "message": message, "finishedAt": now}
+        return {**saved, **ended}
+    if saved.get("state") == TrainingState.STARTING:
+        return {**saved, "state": TrainingState.PENDING.value}
+    return dict(saved)
+
+
+def _roll_back(status: Plain, outcome: Outcome, cause: str, now: str) -> Plain:
+    status.pop("decided", None)
+    status["code"] = RESTORED_CODE
+    retreat = {"outcome": outcome.value, "cause": cause, "code": RESTORED_CODE}
+    phase = Phase.ROLLING_BACK.value
+    return status | {"phase": phase, "since": now, "message": cause, "retreat": retreat}

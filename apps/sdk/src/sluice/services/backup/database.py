@@ -24,14 +24,13 @@ from sluice_ledger.audit.records import STARTUP_KINDS
 from sluice_ledger.postgres.migrate import migrations
 
 from sluice.services.backup import database_objects, postgres_tools
-from sluice.services.backup.archive import Archive
 from sluice.services.backup.catalog import Backup
+from sluice.services.backup.choices import Part
 from sluice.services.backup.database_objects import Connection, Relation
 from sluice.services.backup.errors import BackupError, DamagedError, LiveDataError
 from sluice.services.backup.manifest import Contents, File
-from sluice.services.backup.part import Part
-from sluice.services.backup.pooler import is_session_shared
-from sluice.services.backup.restore_plan import Plan, plan_restore
+from sluice.services.backup.postgres_tools import is_session_shared
+from sluice.services.backup.restore_plan import Archive, Plan, plan_restore
 from sluice.services.backup.store import Restored
 from sluice.services.backup.streams import copy
 

@@ -8,8 +8,8 @@ from packaging.version import Version
 from pydantic import AwareDatetime, BaseModel, ConfigDict, Field
 from sluice_base.version import VERSION
 
+from sluice.services.backup.choices import Part
 from sluice.services.backup.errors import BackupError, DamagedError
-from sluice.services.backup.part import Part
 from sluice.services.backup.repository import MANIFEST
 
 FORMAT: Final = 1

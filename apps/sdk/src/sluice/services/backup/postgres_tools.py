@@ -1,22 +1,26 @@
-"""Finds the PostgreSQL programs of a major version, and runs them in a pipe."""
+"""Runs the PostgreSQL client programs of a major version against a suitable server."""
 
 import os
 import re
 import subprocess
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import IO, Final
 
 from sluice_base.processes import Child, run_program
 
+from sluice.services.backup.database_objects import Connection
 from sluice.services.backup.errors import BackupError
 
 _DEBIAN: Final = Path("/usr/lib/postgresql")
 _LONGEST_CAUSE: Final = 2000
 _VERBOSE_ERROR: Final = re.compile(r"psql:[^\n]*?:  (?P<state>[0-9A-Z]{5}): (?P<text>[^\n]*)")
 """The first line of a message while psql's VERBOSITY is `verbose`."""
+
+PROBES: Final = 20
+"""The number of other connections to try. A load balancer may send each to a different pooler."""
 
 
 def list_programs(name: str) -> Iterator[tuple[int, Path]]:
@@ -123,3 +127,26 @@ def _read_major_version(path: Path) -> int:
     if (found := re.search(r"\(PostgreSQL\) (\d+)", result.stdout)) is None:
         raise BackupError(f"{path} failed to run: {result.stderr.strip()}", code="ProgramFailed")
     return int(found[1])
+
+
+def is_session_shared(
+    connection: Connection, connect: Callable[[], AbstractContextManager[Connection]]
+) -> bool:
+    """Return whether a connection loses its session between transactions.
+
+    A pooler in session mode does not share sessions, and neither does a proxy that reserves a
+    session for a client after it changes a setting.
+    """
+    if _read_process_id(connection) == connection.info.backend_pid:
+        return False  # a pooler invents the ID that it sends at login
+    connection.execute("SET sluice.probe = on")  # a setting without any effect
+    own = _read_process_id(connection)
+    for _ in range(PROBES):
+        with connect() as other:
+            if _read_process_id(other) == own or _read_process_id(connection) != own:
+                return True
+    return False
+
+
+def _read_process_id(connection: Connection) -> int:
+    return int(connection.execute("SELECT pg_backend_pid()").fetchall()[0][0])

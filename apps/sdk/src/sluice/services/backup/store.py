@@ -4,8 +4,8 @@ from dataclasses import dataclass
 from typing import IO, Protocol
 
 from sluice.services.backup.catalog import Backup
+from sluice.services.backup.choices import Part
 from sluice.services.backup.manifest import Contents, File
-from sluice.services.backup.part import Part
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,14 +6,13 @@ from sluice_components.predict.progress import ProgressLog
 from sluice_components.project.load import load_project
 from sluice_core.types import Verdict
 
-from sluice.services.backtest.authors import open_as_training_job
-from sluice.services.backtest.command import backtest_here
+from sluice.services.backtest.command import backtest_here, open_as_training_job
 from sluice.services.backtest.run import BacktestOptions
 from sluice.services.ci.report import CheckReport
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import inform
 
 

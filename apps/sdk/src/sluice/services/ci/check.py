@@ -12,7 +12,7 @@ from sluice_pipelines.module_runner import fork_module_runner
 
 from sluice.services.ci.report import DATA_FILE, TEXT_FILE, CheckReport, write_report
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import inform
 from sluice.services.messages.text import hide_passwords
 from sluice.services.training.local import train_locally

@@ -24,7 +24,7 @@ from sluice_package.portable.fields import fold_name
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.column import Column
-from sluice.services.compare.dates import iter_first_rows
+from sluice.services.compare.context import iter_first_rows
 from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.sources import is_source, parse_format, read_inputs
 

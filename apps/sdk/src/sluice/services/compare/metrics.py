@@ -14,7 +14,7 @@ from sluice_judge.pair_evidence import Concern
 from sluice_judge.pairs.rows import Values, is_present
 from sluice_judge.policy import SCORE
 from sluice_judge.tables import PairTable
-from sluice_package.holdout_measures import compute_error_losses
+from sluice_package.holdout import compute_error_losses
 
 _CLIPPED = {
     "MeanSquaredError": "mean_squared_error",

@@ -1,10 +1,12 @@
 """Reads labels and predictions as classes, probabilities or numbers, and infers the objective."""
 
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 import numpy as np
 from sluice_base.text import Text
+from sluice_components.table.convert import PERCENT
 from sluice_core.tally import ModelObjective
 from sluice_core.text import format_count
 from sluice_judge.e_values import BoolArray, FloatArray
@@ -16,10 +18,8 @@ from sluice_package.objective import CAP_QUANTILE, choose_positive, find_rare_cl
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
-from sluice.services.compare.classes import BINARY, Classes, Codes, has_dotted_codes
-from sluice.services.compare.column import Column
-from sluice.services.compare.options import REQUIRED, CompareOptions
-from sluice.services.compare.units import align_units, require_same_scale
+from sluice.services.compare.column import BINARY, Classes, Codes, Column, has_dotted_codes
+from sluice.services.compare.options import NUMERIC, REQUIRED, CompareOptions
 
 _MAX_NUMBERED_CLASSES: Final = 20
 """More distinct whole numbers than this can be classes or counts."""
@@ -33,6 +33,9 @@ _ODD_SHARE, _FEWEST_HITS, _SAMPLE_ROWS = 0.05, 5, 2**16
 _CHOOSE: Final = Text(
     "use {--objective classify} for classes, or {--objective amount} for quantities"
 )
+
+_FACTOR: Final = 10
+"""Beyond this ratio of two means, the other reading of a percentage fits better."""
 
 
 class Predictions(NamedTuple):
@@ -52,7 +55,7 @@ def read_predictions(
     columns: Mapping[str, Column], options: CompareOptions, notes: list[str]
 ) -> Predictions:
     """Read the columns as the objective requires, and add each assumption to `notes`."""
-    columns = align_units(columns)
+    columns = _align_units(columns)
     label, *models = (columns[role] for role in REQUIRED)
     if _is_amount(label, models, options, notes):
         options.reject(
@@ -181,7 +184,7 @@ def _read_amounts(label: Column, models: Sequence[Column], options: CompareOptio
         if (is_huge := (column.numbers > _LARGEST) | (column.numbers < -_LARGEST)).any():
             raise column.refuse_cell(int(is_huge.argmax()), f"within ±{_LARGEST:g}")
     _refuse_total(label)
-    require_same_scale([label, *models])
+    _require_same_scale([label, *models])
     labels, predictions = label.numbers, np.stack([one.numbers for one in models])
     errors = np.abs(labels - predictions[0])
     errors = errors[~np.isnan(errors)]
@@ -455,3 +458,39 @@ def _require_direction(scores: Sequence[Column], labels: Codes, high: int, name:
             hint=Text("name the class of the high scores with {--positive}"),
             code="InvalidPositiveClass",
         )
+
+
+def _align_units(columns: Mapping[str, Column]) -> Mapping[str, Column]:
+    """Return the columns with percentages as fractions, unless labels and predictions all are.
+
+    Raises:
+        InvalidInputError: The columns have different units.
+    """
+    main = [columns[key] for key in REQUIRED]
+    if len(units := {one.unit: one for one in main if one.unit}) > 1:
+        raise _refuse(*list(units.values())[:2])
+    if all(one.unit == PERCENT for one in main):
+        return columns
+    shares = {
+        key: replace(one, holds_shares=True)
+        for key, one in columns.items()
+        if key in NUMERIC and one.unit == PERCENT
+    }
+    return {**columns, **shares}
+
+
+def _require_same_scale(columns: list[Column]) -> None:
+    """Check that quantities without a percent sign are fractions, if the others have one."""
+    for shares in (one for one in columns if one.holds_shares):
+        for plain in (one for one in columns if not one.holds_shares):
+            if np.nanmean(np.abs(plain.numbers)) > _FACTOR * np.nanmean(np.abs(shares.numbers)):
+                raise _refuse(shares, plain)
+
+
+def _refuse(first: Column, second: Column) -> InvalidInputError:
+    other = f"is in {second.unit}" if second.unit else "is not"
+    return InvalidInputError(
+        f"column {first.name!r} is in {first.unit}, but {second.name!r} {other}",
+        hint="convert the labels and both predictions to one unit",
+        code="MixedUnits",
+    )

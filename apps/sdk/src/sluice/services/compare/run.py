@@ -16,14 +16,12 @@ from sluice_judge.compare.result import Comparison
 from sluice_judge.e_values import BoolArray
 from sluice_judge.pairs.rows import Values, is_present
 from sluice_judge.policy import AMOUNT
-from sluice_judge.table_verdict import compare_table
-from sluice_judge.table_warnings import check_approved_only, check_memorized
+from sluice_judge.table_verdict import check_approved_only, check_memorized, compare_table
 from sluice_judge.tables import PairTable
 
 from sluice.errors import InvalidInputError
-from sluice.services.compare.context import read_groups, read_segments, read_times
+from sluice.services.compare.context import compare_by_date, read_groups, read_segments, read_times
 from sluice.services.compare.custom import Inputs, add_losses, add_metric, find_label_type
-from sluice.services.compare.dates import compare_by_date
 from sluice.services.compare.explanation import explain_comparison
 from sluice.services.compare.metrics import compute_metrics, describe_clipping, list_goal_metrics
 from sluice.services.compare.options import ROLES, CompareOptions

@@ -1,11 +1,13 @@
 """Collects the columns of a comparison from files, DataFrames and arrays."""
 
 import os
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from glob import iglob
 from itertools import combinations
+from pathlib import Path
 from typing import Any, Final
 
 import numpy as np
@@ -14,18 +16,20 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pydantic import ValidationError
 from sluice_base.text import Option, Text
-from sluice_components.table.arrow_types import has_text
-from sluice_components.table.cells import clean_text
+from sluice_components.errors import SourceError
+from sluice_components.ingest.source_file import find_files
+from sluice_components.table.batches import iter_batches
+from sluice_components.table.cells import NumberEvidence, clean_text
+from sluice_components.table.declared import has_text
 from sluice_components.table.file import TableFile
-from sluice_components.table.format import MISSING_WORDS, TableFormat
+from sluice_components.table.format import MISSING_WORDS, FileType, TableFormat
 from sluice_components.table.layout import respell_header
-from sluice_components.table.read import find_filled_rows
+from sluice_components.table.read import choose_type, find_filled_rows
+from sluice_components.table.stream import iter_pieces
 from sluice_package.portable.problems import format_names
 
 from sluice.errors import InvalidInputError
-from sluice.services.compare.classes import Classes
-from sluice.services.compare.column import Column, count_separators
-from sluice.services.compare.files import are_text, list_files, locate_line, read_files
+from sluice.services.compare.column import Classes, Column, count_separators
 from sluice.services.compare.options import NUMERIC, REQUIRED
 from sluice.services.tables.frames import decode_column, is_table, narrow_integers, to_arrow_table
 
@@ -33,6 +37,9 @@ _DATABASE_NULL: Final = "\\N"
 """What MySQL, PostgreSQL and Snowflake export for a missing value."""
 _SHARED_ROWS: Final = 0.5
 """Two indexes with this share of common values are taken to identify the same rows."""
+
+_EVIDENCE_ROWS: Final = 256
+_FIRST_ROWS: Final = 2**12
 
 
 def is_source(data: object) -> bool:
@@ -75,10 +82,10 @@ def read_columns(
         ]
         table, locate = (
             read_files(files, stated, names, texts),
-            partial(locate_line, files, stated, names),
+            partial(_locate_line, files, stated, names),
         )
         named = {name: _simplify(name, table[name]) for name in names}
-        if are_text(files, stated):
+        if _are_text(files, stated):
             in_text = [key for key, (_, one) in given.items() if isinstance(one, str)]
     else:
         if is_table(data) and not isinstance(data, pd.DataFrame):
@@ -268,3 +275,99 @@ def _require_rows(columns: Collection[Column]) -> None:
     for one in columns:
         if one.cells.null_count == len(one.cells):
             raise InvalidInputError(f"column {one.name!r} has no values", code="EmptyTable")
+
+
+def list_files(address: str) -> list[TableFile]:
+    """Return a file, the files of a folder, or the matches of a pattern."""
+    try:
+        return find_files(os.path.expanduser(address))  # noqa: PTH111 - it may be a URL
+    except pa.ArrowInvalid:  # Arrow takes a relative path such as 2026-03-01T10:00.csv for a URL
+        if not (Path(address).exists() or any(iglob(address))):  # noqa: PTH207 - any pattern
+            raise SourceError(f"{address}: file not found", code="FileNotFound") from None
+        return find_files(str(Path(address).absolute()))
+    except SourceError as error:
+        if error.code != "FileNotFound":
+            raise
+        raise SourceError(error.problem, code=error.code) from None  # its hint is for projects
+
+
+def _are_text(files: Sequence[TableFile], stated: TableFormat) -> bool:
+    """Return whether the files store their numbers as text."""
+    return all(choose_type(one, stated) is FileType.CSV for one in files)
+
+
+def read_files(
+    files: Sequence[TableFile], stated: TableFormat, names: Sequence[str], texts: Collection[str]
+) -> pa.Table:
+    """Return the rows that have a value in any of the columns. `texts` never become numbers.
+
+    The first of the names is that of the labels.
+    """
+    if stated == TableFormat() and _are_text(files, stated):
+        with suppress(pa.ArrowInvalid):  # the general reader handles or reports all other cases
+            return pa.concat_tables(map(_drop_empty, _iter_plain(files, stated, names, texts)))
+    return pa.concat_tables(_drop_empty(one.table) for one in iter_batches(files, stated, names))
+
+
+def _locate_line(
+    files: Sequence[TableFile], stated: TableFormat, names: Sequence[str], row: int
+) -> str:
+    """Return the file and line of a row, by reading the files again."""
+    for batch in iter_batches(files, stated, names):
+        lines = batch.line[find_filled_rows(batch.table)]
+        if row < len(lines):
+            return f"{batch.names[batch.file[0]]}:{lines[row]}"
+        row -= len(lines)
+    return files[-1].name
+
+
+def _drop_empty(table: pa.Table) -> pa.Table:
+    return (
+        table.filter(find_filled_rows(table))
+        if all(one.null_count for one in table.columns)
+        else table
+    )
+
+
+def _iter_plain(
+    files: Sequence[TableFile], stated: TableFormat, names: Sequence[str], texts: Collection[str]
+) -> Iterator[pa.Table]:
+    """Convert the columns that begin with plain fractions at once, because their text is large."""
+    numbers = None
+    for piece in (one for file in files for one in iter_pieces(file, stated, names, ())):
+        if numbers is None:
+            numbers = {
+                one for one in names if one not in texts and _has_fractions(piece[one], stated)
+            }
+            if names[0] in numbers and _may_be_codes(piece[names[0]]):
+                numbers.clear()
+        yield pa.table(
+            {
+                one: _parse(piece[one], stated)
+                if one in numbers
+                else clean_text(piece[one], stated.missing)
+                for one in names
+            }
+        )
+
+
+def _may_be_codes(labels: pa.ChunkedArray) -> bool:
+    """Codes such as `1.1` and `1.10` repeat often, and only their text tells them apart."""
+    first = labels[:_FIRST_ROWS]
+    return 2 * len(first.unique()) <= len(first)
+
+
+def _parse(text: pa.ChunkedArray, stated: TableFormat) -> pa.ChunkedArray:
+    with suppress(pa.ArrowInvalid):
+        return text.cast(pa.float64())
+    return clean_text(text, stated.missing).cast(pa.float64())
+
+
+def _has_fractions(text: pa.ChunkedArray, stated: TableFormat) -> bool:
+    """Return whether the first cells have fractions whose point cannot separate thousands."""
+    text = text[:_FIRST_ROWS]
+    with suppress(pa.ArrowInvalid):
+        numbers = _parse(text, stated)
+        fractions = text.filter(pc.greater(numbers, pc.floor(numbers)))
+        return NumberEvidence.count(fractions[:_EVIDENCE_ROWS]).point > 0
+    return False

@@ -12,8 +12,12 @@ from sluice_kube.errors import ExternalError
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.demo.display import Display
-from sluice.services.demo.load_generator import TIMEOUT_SECONDS, LoadGenerator
-from sluice.services.demo.requests import Request, build_requests
+from sluice.services.demo.load_generator import (
+    TIMEOUT_SECONDS,
+    LoadGenerator,
+    Request,
+    build_requests,
+)
 from sluice.services.demo.rollout import deploy_first_model
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import ClusterSite

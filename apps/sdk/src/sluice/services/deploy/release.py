@@ -40,7 +40,7 @@ from sluice.services.installation.model_version import ModelVersion
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.notices import inform, warn
 from sluice.services.own_server.options import Server
 from sluice.services.policy.deployment_file import (

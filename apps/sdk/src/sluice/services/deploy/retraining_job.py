@@ -10,10 +10,9 @@ from typing import Any, Final
 import yaml
 from sluice_base.text import Text
 from sluice_components.errors import ComponentError
-from sluice_components.project.avro_schemas import inline_schemas
 from sluice_components.project.config import Project
+from sluice_components.project.includes import inline_schemas, inline_views
 from sluice_components.project.own_code import find_own_code, get_section
-from sluice_components.project.shared_views import inline_views
 from sluice_components.project.yaml_document import read_document
 from sluice_core.api.load import load
 from sluice_core.errors import SpecError

@@ -13,7 +13,7 @@ from sluice_kube.resources import (
     Kind,
     format_selector,
 )
-from sluice_operator.backend.kubernetes.relays import (
+from sluice_operator.backend.kubernetes.render import (
     ALLOWED_ANNOTATION,
     IMAGE_TEMPLATE,
     LOCATION_ANNOTATION,

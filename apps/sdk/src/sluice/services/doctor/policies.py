@@ -5,7 +5,7 @@ from collections.abc import Iterator, Sequence
 from sluice_core.api.access_policy import build_policy
 from sluice_core.api.backends import BackendType
 from sluice_core.api.governance import GovernancePolicy, KeyUse
-from sluice_core.api.stream import STREAM_LAGGING
+from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.governance.settings import read_serving_spec
 from sluice_core.text import format_count
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, MODEL_DEPLOYMENT

@@ -9,7 +9,7 @@ from http import HTTPStatus
 from sluice_core.controller.settings import PREFIX
 from sluice_core.errors import SpecError
 from sluice_operator.controller.settings import Settings, prometheus_settings
-from sluice_operator.evidence.prometheus.metric_names import (
+from sluice_operator.evidence.prometheus.queries import (
     AGENT_REQUESTS,
     EXECUTOR_REQUESTS,
     RUNTIME_REQUESTS,

@@ -17,7 +17,7 @@ from sluice_components.workspace import lock_workspace
 from sluice_kube.resources import TRAINING_RUN
 from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.backend.local.survivors import is_gateway_running
+from sluice_operator.backend.local.supervisor import is_gateway_running
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import lock_owner_pid
 from sluice_pipelines.cache import StepCache
@@ -28,7 +28,7 @@ from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model
 from sluice.services.installation.local.archive import flush_archive
 from sluice.services.installation.local.retention import expire_records
-from sluice.services.installation.model_registry import open_workspace
+from sluice.services.installation.registry import open_workspace
 from sluice.services.installation.target import Target
 
 _OPEN_LOGS: Final = ("controller.log", "envoy.log")

@@ -17,8 +17,7 @@ from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
 from sluice_package.subjects import spell_subject
 
-from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
-from sluice.services.erasure.redaction import hide_subjects
+from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling, hide_subjects
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.impact.inventory import Inventory, take_model_inventory
 from sluice.services.impact.models import Model

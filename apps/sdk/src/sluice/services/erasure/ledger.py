@@ -19,8 +19,7 @@ from sluice_operator.local_mode.home import Home
 from sluice_package.atomic_write import write_atomically
 
 from sluice.services.erasure.paddings import Paddings
-from sluice.services.erasure.receipt import Erasure, Removal
-from sluice.services.erasure.redaction import hide_subjects
+from sluice.services.erasure.receipt import Erasure, Removal, hide_subjects
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.messages.text import format_count

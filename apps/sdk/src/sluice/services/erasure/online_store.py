@@ -15,7 +15,7 @@ from sluice.services.erasure.paddings import Paddings
 from sluice.services.erasure.receipt import Erasure, Removal, describe_spelling
 from sluice.services.features.store_access import open_optional_store
 from sluice.services.installation.choice import choose_installation
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 
 _Entities = Mapping[str, Collection[str]]
 """The values of each key."""

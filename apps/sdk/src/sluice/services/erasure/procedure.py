@@ -1,40 +1,76 @@
 """Erases subjects, applies the erasure list again, and removes subjects from it."""
 
-from collections.abc import Iterable, Mapping, Sequence
+import os
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from itertools import product
 from pathlib import Path
 from typing import Final
 from uuid import uuid4
 
 from sluice_base.text import USE_CLUSTER, Text
-from sluice_kube.errors import ExternalError
+from sluice_core.governance.settings import read_serving_spec
+from sluice_kube.errors import ClusterError, ExternalError
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.erasure import ErasureList
-from sluice_ledger.erasure_files import LIST_VARIABLE
+from sluice_ledger.erasure_files import (
+    LIST_VARIABLE,
+    find_local_list,
+)
 from sluice_ledger.errors import LedgerError
+from sluice_ledger.mentions import is_distinctive
 
 from sluice.errors import InvalidInputError
 from sluice.services.audit_log.events import record_event
-from sluice.services.erasure.ledger import open_erasure_ledger, split_subjects
-from sluice.services.erasure.list_copy import open_copy
+from sluice.services.backup.erasure_copy import FOLDER, ListCopy
+from sluice.services.backup.repository import FolderRepository, open_repository
+from sluice.services.erasure.free_text import (
+    TextSearch,
+    erase_audit_log,
+    erase_files,
+    erase_objects,
+    search_registry,
+)
+from sluice.services.erasure.ledger import (
+    erase_ledger,
+    erase_spools,
+    open_erasure_ledger,
+    split_subjects,
+)
+from sluice.services.erasure.online_store import erase_online_store
 from sluice.services.erasure.receipt import (
     Erasure,
     ErasureReceipt,
     ErasureStatus,
     Removal,
     StoreReceipt,
+    describe_error,
 )
-from sluice.services.erasure.redaction import describe_error
-from sluice.services.erasure.stores import Eraser, list_erasers, list_unreached
 from sluice.services.features.store_access import open_optional_store
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count
 
 MAX_LENGTH: Final = 1024
+
+Eraser = Callable[[Erasure], Removal | None]
+"""Erases idempotently, and returns None if the installation has no such store."""
+_TOPICS: Final = ("input", "output", "rejected", "labels", "events", "log")
+
+_NO_COPY: Final = (
+    "the release has no scheduled backups, so only the ledger has it; if you back up in another"
+    " way, pass --list with a location for a copy, or a restore would undo this erasure"
+)
+_NOT_COPIED: Final = (
+    "{}; a restore before the next backup would undo this erasure, so run a backup now, or pass"
+    " --list with another location"
+)
+_UNREACHED: Final = "cannot reach the list's copy: {}"
 
 
 def parse_subjects(values: Iterable[object]) -> list[str]:
@@ -81,7 +117,7 @@ def reapply(erasure: Erasure) -> ErasureReceipt:
         InvalidInputError: Both lists are empty.
     """
     _require_installation(erasure)
-    with open_copy(erasure) as copy:
+    with _open_copy(erasure) as copy:
         erasures = copy.read() if copy else ErasureList()
     with open_erasure_ledger(erasure) as ledger:
         erasures |= ledger.read_erasures() if ledger else ErasureList()
@@ -103,7 +139,7 @@ def reapply_if_restored(home: Path, workspace: Path) -> None:
         LedgerError: The copy is damaged.
     """
     erasure = Erasure(target=Target(home=home), workspace=workspace)
-    with open_copy(erasure) as copy:
+    with _open_copy(erasure) as copy:
         if copy is None or not (kept := copy.read()):
             return
     with open_erasure_ledger(erasure) as ledger:
@@ -129,7 +165,7 @@ def allow(erasure: Erasure) -> int:
     """
     _require_installation(erasure)
     subjects = erasure.subjects
-    with open_erasure_ledger(erasure) as ledger, open_copy(erasure) as copy:
+    with open_erasure_ledger(erasure) as ledger, _open_copy(erasure) as copy:
         assert ledger is not None, "only a dry run has none"
         kept = copy.read() if copy else ErasureList()
         listed = ledger.read_erasures() | kept
@@ -168,7 +204,7 @@ def _require_installation(erasure: Erasure) -> None:
 
 
 def _run(erasure: Erasure, action: str) -> ErasureReceipt:
-    erasers, removals = list_erasers(erasure), dict[str, Removal | None]()
+    erasers, removals = _list_erasers(erasure), dict[str, Removal | None]()
     try:
         for name, eraser in erasers:
             removals[name] = _try(eraser, erasure)
@@ -196,7 +232,7 @@ def _build_receipt(erasure: Erasure, removals: Mapping[str, Removal | None]) -> 
         subjects=len(erasure.erasures),
         unknown=tuple(unknown),
         stores=stores,
-        unreached=tuple(list_unreached(erasure)),
+        unreached=tuple(_list_unreached(erasure)),
     )
 
 
@@ -246,3 +282,122 @@ def _record(erasure: Erasure, action: str, receipt: ErasureReceipt) -> None:
     if partial := [one.name for one in receipt.stores if one.gaps]:
         data["partial"] = partial
     record_event(erasure.target, AuditKind.ERASURE, receipt.id, data=data)
+
+
+def _erase_workspace(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.step_outputs import erase_workspace  # noqa: PLC0415 - slow
+
+    return erase_workspace(erasure)
+
+
+def _erase_kubeflow(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.step_outputs import erase_kubeflow  # noqa: PLC0415 - slow
+
+    return erase_kubeflow(erasure)
+
+
+def _find_learners(erasure: Erasure) -> Removal | None:
+    from sluice.services.erasure.learners import find_learners  # noqa: PLC0415 - slow
+
+    return find_learners(erasure)
+
+
+def _list_erasers(erasure: Erasure) -> list[tuple[str, Eraser]]:
+    """Return the stores in the order of the erasure. Some can be searched only by name."""
+    search = TextSearch(erasure)
+    by_digest: list[tuple[str, Eraser]] = [
+        ("spool", erase_spools),
+        ("ledger", erase_ledger),
+        ("online store", erase_online_store),
+        ("erasure list", copy_list),
+    ]
+    by_name: list[tuple[str, Eraser]] = [
+        ("step outputs", _erase_workspace),
+        ("kubeflow", _erase_kubeflow),
+        ("training data", _find_learners),
+        ("audit log", partial(erase_audit_log, search)),
+        ("objects", partial(erase_objects, search)),
+        ("registry tags", partial(search_registry, search)),
+        ("local files", partial(erase_files, search)),
+    ]
+    return by_digest + by_name if erasure.subjects else by_digest
+
+
+def _list_unreached(erasure: Erasure) -> Iterator[str]:
+    """Yield the places that may still have data of the subjects."""
+    yield "backups and other copies of the stores, until you delete them"
+    if topics := _list_topics(erasure.target):
+        yield f"the Kafka topics {', '.join(topics)}, until their retention ends"
+    yield from choose_installation(erasure.target).list_unerasable()
+    if not erasure.subjects:
+        yield "restored step outputs, reasons and notes, until you erase their subjects by name"
+    if not all(map(is_distinctive, erasure.subjects)):
+        yield "IDs that could be an ordinary word or number, in text other than reasons and notes"
+    yield "reasons in sent notifications, alerts, traces and exported dossiers; delete them there"
+    yield "your sources (files, databases and Kafka topics) and the outputs of batch predictions"
+    yield "earlier exports of feature views, review rows and labelled predictions"
+    yield "predictions whose request had no user, no subject and no value in a subject column"
+
+
+def _list_topics(target: Target) -> list[str]:
+    """Return the topics of all deployments, or none if the user cannot read these."""
+    bodies = []
+    with suppress(*KNOWN_ERRORS):
+        bodies = choose_installation(target).list_deployments()
+    specs = (spec for one in bodies for spec in (one.get("spec") or {}, read_serving_spec(one)))
+    streams = [spec.get("stream") or {} for spec in specs]
+    return sorted({one[role] for one in streams for role in _TOPICS if one.get(role)})
+
+
+@contextmanager
+def _open_copy(
+    erasure: Erasure,
+    on_gap: Callable[[ClusterError], None] = lambda error: warn(_UNREACHED.format(error)),
+) -> Iterator[ListCopy | None]:
+    """Yield the configured copy, or else the one beside the state directory or the backups.
+
+    Args:
+        erasure: The installation and the configured location.
+        on_gap: Receives the reason if a cluster's backups cannot be reached.
+    """
+    installation = choose_installation(erasure.target)
+    location = erasure.list_location or os.environ.get(LIST_VARIABLE)
+    if not location and (file := installation.locate_file("ledger.db")):
+        folder = find_local_list(file)
+        yield ListCopy(FolderRepository(folder.parent), str(folder), folder.name)
+        return
+    with ExitStack() as resources:
+        try:
+            location = location or resources.enter_context(installation.locate_backups())
+        except ClusterError as error:
+            on_gap(error)
+        title = f"{(location or '').rstrip('/')}/{FOLDER}"
+        yield ListCopy(open_repository(location), title) if location else None
+
+
+def copy_list(erasure: Erasure) -> Removal:
+    """Bring the copy up to date with the ledger's list."""
+    errors: list[ClusterError] = []
+    with _open_copy(erasure, errors.append) as copy:
+        if copy is None:
+            return _copy_in_cluster(erasure, errors[0]) if errors else Removal(notes=(_NO_COPY,))
+        notes = (f"the copy is in {copy.title}",)
+        if erasure.dry_run:
+            copy.read()
+            return Removal(notes=notes)
+        with open_erasure_ledger(erasure) as ledger:
+            assert ledger is not None, "only a dry run has none"
+            return Removal(counts={"added": copy.extend(ledger.read_erasures())}, notes=notes)
+
+
+def _copy_in_cluster(erasure: Erasure, error: ClusterError) -> Removal:
+    """Have a Job write to backups that are on a volume. Any other error is a gap."""
+    reason = _UNREACHED.format(error)
+    if error.code == "BackupsOnVolume":
+        try:
+            if not erasure.dry_run:
+                choose_installation(erasure.target).copy_erasures()
+            return Removal(notes=("the copy is on the volume of the backups",))
+        except ClusterError as failure:
+            reason += f", and {failure}"
+    return Removal(gaps=(_NOT_COPIED.format(reason),))

@@ -1,15 +1,21 @@
 """What to erase, and the receipt of an erasure. A receipt never contains a subject."""
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from sluice_ledger.erasure import ErasureList
+from sluice_ledger.mentions import list_encodings
 
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.messages.errors import KNOWN_ERRORS, format_error
+
+HIDDEN: Final = "<subject>"
+_WORDS: Final = (re.compile(r"[\w.@+-]*\w"), re.compile(r"\w+"))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -124,3 +130,22 @@ def describe_spelling(places: Collection[int]) -> str:
         f"subject {min(places) + 1} is in a column of integers, so its predictions and later"
         " training use another spelling; also name it without leading zeros, sign or decimals"
     )
+
+
+def describe_error(error: Exception, erasure: Erasure) -> str:
+    """Return a store's error without the subjects. An unknown error could quote any record."""
+    if isinstance(error, KNOWN_ERRORS):
+        return hide_subjects(format_error(error), erasure)
+    return f"failed with {type(error).__name__}; check that the store is available and undamaged"
+
+
+def hide_subjects(text: str, erasure: Erasure) -> str:
+    """Replace each subject, also if it is escaped. Parts of longer words and addresses stay."""
+    forms = {form for one in erasure.subjects for form in list_encodings(one)}
+    lowered = text.lower()
+    for form in sorted((one for one in forms if one.lower() in lowered), key=len, reverse=True):
+        whole = rf"(?<![^\W_])(?<!\d\.){re.escape(form)}(?![^\W_]|\.\d)"
+        text = re.sub(whole, HIDDEN, text, flags=re.IGNORECASE)
+    for words in () if erasure.subjects else _WORDS:  # a list has only digests
+        text = words.sub(lambda word: HIDDEN if word[0] in erasure.erasures else word[0], text)
+    return text

@@ -3,8 +3,7 @@
 from pathlib import Path
 
 from sluice_components.erasures import load_erasures
-from sluice_components.feast_export import export_views
-from sluice_components.feast_screen import ExportScreen
+from sluice_components.feast_export import ExportScreen, export_views
 from sluice_components.materialize.views import list_project_views
 from sluice_components.privacy.ledgers import list_ledgers
 from sluice_components.project.load import load_project

@@ -29,7 +29,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.monitor.objects import list_objects, parse_object
 from sluice.services.rollouts.status import open_rollouts
 

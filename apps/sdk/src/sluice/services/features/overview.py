@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from sluice_components.materialize.views import OnlineView, drop_repeats
 from sluice_components.predict.job import ModelChoice
-from sluice_core.api.stream import TOPIC_FIELDS
+from sluice_core.api.serving import TOPIC_FIELDS
 from sluice_core.governance.settings import read_serving_spec
 from sluice_features.online import ViewStatus
 from sluice_features.online.writer import read_clock
@@ -28,7 +28,7 @@ from sluice.services.installation.access import Access
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import Listener, listen
 from sluice.services.rollouts.status import build_current_view
 

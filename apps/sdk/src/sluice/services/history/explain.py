@@ -24,8 +24,7 @@ from sluice_operator.rollout.rules import NAMES_IN_JSON
 from sluice.services.history.counterfactual import changed_anything, find_counterfactuals
 from sluice.services.history.outcome import find_outcome
 from sluice.services.history.source import ReplayedAttempt
-from sluice.services.rollouts.hypotheses import describe_harm
-from sluice.services.rollouts.verdict_wording import describe_goal, describe_verdicts
+from sluice.services.rollouts.hypotheses import describe_goal, describe_harm, describe_verdicts
 
 DIFFERENCE_LABEL = "DIFFERS from what was recorded"
 _STATISTICS = re.compile(r" \(e-value [^()]*\)|\n    (query|this poll|now)\b.*")

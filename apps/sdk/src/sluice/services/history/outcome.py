@@ -33,9 +33,8 @@ from sluice_operator.rollout.quality import JUDGED_CODES, find_quality_gates
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState, Status
 
-from sluice.services.rollouts.hypotheses import describe_harm, describe_segment_harm
+from sluice.services.rollouts.hypotheses import describe_goal, describe_harm, describe_segment_harm
 from sluice.services.rollouts.log_only import describe_log_ending
-from sluice.services.rollouts.verdict_wording import describe_goal
 
 ENDINGS: dict[str, str] = {
     Outcome.ROLLED_BACK: "was rolled back",

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 
-from sluice_components.ingest.reader import column_names
+from sluice_components.ingest.open_source import column_names
 from sluice_components.project.comparison import parse_comparison
 from sluice_components.project.config import Project
 from sluice_components.project.quality import Quality

@@ -9,8 +9,8 @@ from sluice_components.credentials import strip_login
 from sluice_components.ingest.folder_tree import would_read
 from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project, as_parameter
+from sluice_components.project.includes import list_view_files
 from sluice_components.project.own_code import find_own_code
-from sluice_components.project.shared_views import list_view_files
 from sluice_components.project.yaml_document import read_document
 from sluice_core.api.retraining import Trigger
 

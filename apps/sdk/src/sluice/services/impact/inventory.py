@@ -25,7 +25,7 @@ from sluice.services.impact.project_files import find_project_files
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.monitor.objects import list_objects, parse_object
 from sluice.services.rollouts.status import open_rollouts
 

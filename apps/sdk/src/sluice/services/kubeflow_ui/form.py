@@ -1,44 +1,63 @@
-"""Turns the training form into a validated project."""
+"""Turns the fields of the Kubeflow forms, each one line of text, into a validated project."""
 
 import json
+import os
 import re
+import warnings
+from collections.abc import Mapping
 from dataclasses import dataclass, fields
 from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
 
+import numpy as np
+from sluice_base.masking import hide_passwords
 from sluice_base.text import Option, Text, format_part
 from sluice_components.draft.infer import infer_project
-from sluice_components.errors import ProjectError, TargetError
+from sluice_components.errors import ProjectError, SecretError, TargetError, format_path
 from sluice_components.ingest.open_source import open_files
 from sluice_components.ingest.samples import BREAST_CANCER, SAMPLES
-from sluice_components.problem import format_path
 from sluice_components.project.config import Project
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.load import load_project
 from sluice_components.project.own_code import find_own_code
-from sluice_components.project.source import Source
-from sluice_components.project.yaml_document import read_document
+from sluice_components.project.parse import parse_sections
+from sluice_components.project.source import KAFKA_VARIABLES, Source
+from sluice_components.project.target import Task
+from sluice_components.project.validation import check_estimator, check_task
+from sluice_components.project.yaml_document import parse_value, read_document
+from sluice_components.train.estimator import build_estimator
 from sluice_pipelines.arguments import list_serving_demands
-
-from sluice.services.kubeflow_ui.estimators import (
-    AUTO,
-    check_values,
-    choose_estimator,
-    require_estimator_name,
-)
-from sluice.services.kubeflow_ui.fields import (
-    parse_settings,
-    parse_source,
-    require_reachable,
-    require_variables,
-)
 
 _ADDRESS: Final = re.compile(r"([a-z0-9]+://|/)[^\n]*")
 _ESTIMATOR_SECTION: Final = re.compile(r"^estimator:.*\n(?: +.*\n)*", re.MULTILINE)
 _LONGEST_FILE: Final = 2**20
+
+AUTO: Final = "auto"
+SHORT_NAMES: Final = {
+    "linear": ("sklearn.linear_model.LogisticRegression", "sklearn.linear_model.Ridge"),
+    "random-forest": (
+        "sklearn.ensemble.RandomForestClassifier",
+        "sklearn.ensemble.RandomForestRegressor",
+    ),
+    "gradient-boosting": (
+        "sklearn.ensemble.HistGradientBoostingClassifier",
+        "sklearn.ensemble.HistGradientBoostingRegressor",
+    ),
+    "lightgbm": ("lightgbm.LGBMClassifier", "lightgbm.LGBMRegressor"),
+    "xgboost": ("xgboost.XGBClassifier", "xgboost.XGBRegressor"),
+}
+"""The classifier and the regressor of each short name."""
+_CLASS_NAME: Final = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)+")
+_BOOSTERS: Final = ("lightgbm.", "xgboost.")
+_TREE_SETTING: Final = re.compile(
+    r"learning_rate|n_estimators|num_leaves|gamma|max_(depth|leaves|bin)|subsample"
+    r"|(colsample|min_child|reg)_\w+"
+)
+"""The settings of the boosters whose validity does not depend on the table."""
+_TRIAL_ROWS: Final = 40
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -78,7 +97,7 @@ def read_form(form: TrainingForm) -> FormProject:
 def _infer(form: TrainingForm) -> FormProject:
     source, base = parse_source(form.source, form.source_options), ""
     name, estimator = _choose_name(form.model_name, source), form.estimator or AUTO
-    require_estimator_name(estimator)
+    _require_estimator_name(estimator)
     settings = parse_settings(
         "estimator_settings", form.estimator_settings, "max_depth: 5, learning_rate: 0.1"
     )
@@ -147,7 +166,7 @@ def _read_project_file(form: TrainingForm) -> FormProject:
     project = load_text(text)
     for source in () if base else project.sources:
         require_reachable("project_file: source.path", source.path)
-    require_variables(project.variables)
+    _require_variables(project.variables)
     _require_supported("reviewed", project.reviewed)
     _require_supported("subject", project.has_subjects)
     _require_supported("mask", project.mask)
@@ -198,3 +217,141 @@ def _require_supported(key: str, value: object) -> None:
             hint="remove it, or train with `sluice train --cluster`",
             code="UnsupportedInForm",
         )
+
+
+def parse_settings(field: str, text: str, example: str) -> dict[str, Any]:
+    """Parse `KEY: VALUE` pairs that are separated by commas, or a JSON object.
+
+    The fields are strings, because Kubeflow turns every integer in a dictionary into a float.
+
+    Raises:
+        ProjectError: The text has another format, or repeats a key.
+    """
+    mapping = text.strip() if text.lstrip().startswith("{") else f"{{{text}}}"
+    try:
+        values = parse_value(mapping)
+    except ProjectError as error:
+        if error.code == "DuplicateKey":
+            raise ProjectError(f"{field}: {error}", code=error.code) from None
+        values = None
+    # YAML reads `C=1` and `C:1` as keys without a value.
+    if not isinstance(values, dict) or not all(str(key).isidentifier() for key in values):
+        raise ProjectError(
+            f"{field}: cannot parse {hide_passwords(text)!r}",
+            hint=f"write pairs such as `{example}`, with a space after each colon",
+            code="InvalidFormField",
+        )
+    return values
+
+
+def parse_source(address: str, options: str) -> Source:
+    """Return the source of the fields `source` and `source_options`.
+
+    Raises:
+        ProjectError: A field is invalid, or the address is on the user's own machine.
+        SecretError: The source references a variable that the step does not have.
+    """
+    require_reachable("source", address)
+    stated = parse_settings("source_options", options, "separator: ';', decimal: ','")
+    if "path" in stated:
+        raise ProjectError(
+            "source_options: remove `path`, and enter the address in the field `source`",
+            code="InvalidFormField",
+        )
+    found = parse_sections({"source": {**stated, "path": address}})
+    if problems := [problem for problem in found.problems if problem.path[0] == "source"]:
+        lines = (f"{format_path(problem.path)}: {problem.message}" for problem in problems)
+        raise ProjectError("\n".join(lines), code=problems[0].code, problems=problems)
+    source: Source = found.sections["source"]
+    _require_variables(source.variables)
+    return source
+
+
+def require_reachable(field: str, address: str) -> None:
+    """Require a URL, or an absolute path such as that of a mounted volume.
+
+    Raises:
+        ProjectError: The address is empty or a relative path.
+    """
+    if "://" not in address and not Path(address).is_absolute():
+        raise ProjectError(
+            f"{field}: {address!r} is not an address that the cluster can access",
+            hint="use the object store and enter s3://BUCKET/KEY",
+            code="LocalPathInCluster",
+        )
+
+
+def _require_variables(names: tuple[str, ...]) -> None:
+    """Require the environment variables that hold the credentials of a source.
+
+    Raises:
+        SecretError: A variable is not set.
+    """
+    for name in names:
+        if not os.environ.get(name) and name not in KAFKA_VARIABLES:
+            raise SecretError(
+                f"the source needs the variable {name}",
+                hint="add it to the Secret sluice-pipeline and to the Helm value"
+                " kfp.pipelines.sourceVariables",
+                code="MissingVariable",
+            )
+
+
+def _require_estimator_name(name: str) -> None:
+    """Require a short name or a qualified class name.
+
+    Raises:
+        ProjectError: The name is neither.
+    """
+    if name not in {AUTO, *SHORT_NAMES} and not _CLASS_NAME.fullmatch(name):
+        raise ProjectError(
+            f"estimator: {name!r} is unknown",
+            hint=f"use {', '.join([AUTO, *SHORT_NAMES])}, or a class such as sklearn.svm.SVC",
+            code="EstimatorNotFound",
+        )
+
+
+def choose_estimator(project: Project, name: str, settings: Mapping[str, Any]) -> Estimator:
+    """Return the estimator for an inferred project. The inferred class keeps its parameters.
+
+    Raises:
+        ProjectError: The class does not suit the target, or does not have one of the settings.
+    """
+    inferred = project.estimator
+    if name in SHORT_NAMES:
+        classifier, regressor = SHORT_NAMES[name]
+        name = regressor if project.task is Task.REGRESSION else classifier
+    if name in {AUTO, inferred.class_}:
+        name, settings = inferred.class_, {**inferred.parameters, **settings}
+    chosen = Estimator.model_validate({"class": name, "parameters": dict(settings)})
+    for problem in (*check_estimator(chosen), *check_task(project.columns, project.target, chosen)):
+        field = "estimator_settings" if "parameters" in problem.path else "estimator"
+        raise ProjectError(f"{field}: {problem.message}", code=problem.code)
+    return chosen
+
+
+def check_values(estimator: Estimator, field: str) -> None:
+    """Validate the values of the parameters, which libraries otherwise do only when they fit.
+
+    Raises:
+        ProjectError: The library rejects a value.
+    """
+    built = build_estimator(estimator, seed=0)
+    try:
+        if estimator.class_.startswith(_BOOSTERS):
+            _fit_one_tree(type(built), estimator.parameters)
+        elif hasattr(built, "_parameter_constraints"):
+            built._validate_params()  # noqa: SLF001 - scikit-learn has no public equivalent
+    except Exception as error:  # each library has its own exception types
+        reason = str(error).strip().partition("\n")[0]
+        raise ProjectError(f"{field}: {reason}", code="InvalidEstimatorParameters") from error
+
+
+def _fit_one_tree(kind: type[Any], parameters: Mapping[str, Any]) -> None:
+    checked = {key: value for key, value in parameters.items() if _TREE_SETTING.fullmatch(key)}
+    trees = checked.get("n_estimators", 1)
+    checked["n_estimators"] = min(trees, 1) if isinstance(trees, int) else trees
+    rows = np.arange(_TRIAL_ROWS)
+    quiet = {"verbose": -1} if kind.__module__.startswith("lightgbm") else {}
+    with warnings.catch_warnings(action="ignore"):
+        kind(**checked, **quiet, n_jobs=1).fit(rows.reshape(-1, 1), rows % 2)

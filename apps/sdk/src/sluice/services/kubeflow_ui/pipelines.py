@@ -9,9 +9,9 @@ from kfp import dsl
 from sluice_components.ingest.samples import BREAST_CANCER
 from sluice_components.register.component import register
 from sluice_operator.backend.objects import parse_quantity
-from sluice_pipelines.kubernetes_config import configure_task
 from sluice_pipelines.module_runner import PATIENT_THREADS
 from sluice_pipelines.settings import ClusterSettings, StepSettings
+from sluice_pipelines.to_kubeflow import configure_task
 
 from sluice.services.kubeflow_ui.component import (
     deploy_if_requested,

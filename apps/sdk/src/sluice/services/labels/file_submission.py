@@ -15,8 +15,12 @@ from sluice_ledger.scopes import AMBIGUOUS
 
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.labels.outcome_files import format_request_row
-from sluice.services.labels.record_spool import LocatedRecord, Record, RecordSpool
+from sluice.services.labels.outcome_files import (
+    LocatedRecord,
+    Record,
+    RecordSpool,
+    format_request_row,
+)
 from sluice.services.messages.notices import warn
 
 BATCH = 5_000

@@ -9,7 +9,7 @@ from sluice_base.labels import is_missing_marker, parse_number, parse_truth_valu
 from sluice_base.text import Phrase, Text
 from sluice_client import LogStats
 from sluice_client.logger import BATCH_ROWS
-from sluice_components.table.units import PERCENT
+from sluice_components.table.convert import PERCENT
 from sluice_core.text import format_count
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.label_parser import LabelParser

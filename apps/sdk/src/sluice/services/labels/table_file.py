@@ -22,7 +22,7 @@ from sluice_base.text import Phrase, Text, join_names
 from sluice_components.errors import SourceError, StoreUnavailableError
 from sluice_components.ingest.open_source import watch_files
 from sluice_components.ingest.snapshot import keep_snapshots
-from sluice_components.table.arrow_types import has_text, to_text
+from sluice_components.table.declared import has_text, to_text
 from sluice_components.table.delimited import iter_rows
 from sluice_components.table.file import (
     HEAD_BYTES,
@@ -33,10 +33,9 @@ from sluice_components.table.file import (
     open_content,
 )
 from sluice_components.table.format import FileType, TableFormat
-from sluice_components.table.layout import find_layout
+from sluice_components.table.layout import find_layout, require_separate_fields
 from sluice_components.table.outcomes import Doubt, OutcomeNumbers
 from sluice_components.table.partition import find_partition
-from sluice_components.table.quoted_lines import require_separate_fields
 from sluice_components.table.read import open_table, read_places
 from sluice_components.table.totals import LAST_ROWS, count_totals
 from sluice_components.table.workbook import find_further_sheets

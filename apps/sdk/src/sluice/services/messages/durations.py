@@ -3,8 +3,8 @@
 from datetime import timedelta
 from typing import Final
 
-from sluice_base.durations import parse_duration
 from sluice_base.text import Text
+from sluice_base.times import parse_duration
 from sluice_core.api.scalars import LONGEST
 from sluice_core.errors import SpecError
 

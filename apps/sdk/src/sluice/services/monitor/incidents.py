@@ -31,9 +31,9 @@ from sluice.services.monitor.objects import (
     parse_object,
     suggest_names,
 )
-from sluice.services.monitor.summary import describe_client_harm
 from sluice.services.monitor.view import is_down
 from sluice.services.monitor.wording import (
+    describe_client_harm,
     format_time,
 )
 from sluice.services.rollouts.status import open_rollouts

@@ -13,7 +13,7 @@ from sluice_package.atomic_write import write_text_atomically
 
 from sluice.services.installation.target import Target
 from sluice.services.messages import templates
-from sluice.services.monitor import charts, summary, wording
+from sluice.services.monitor import charts, wording
 from sluice.services.monitor.incidents import read_incidents
 from sluice.services.monitor.view import OUTDATED, MonitorView
 from sluice.services.rollouts.status import open_rollouts
@@ -21,7 +21,7 @@ from sluice.services.rollouts.status import open_rollouts
 if TYPE_CHECKING:
     from sluice_monitor.drift import DriftReport
 
-HELPERS: Final[dict[str, Any]] = {"charts": charts, "summary": summary, "wording": wording}
+HELPERS: Final[dict[str, Any]] = {"charts": charts, "summary": wording, "wording": wording}
 """The context that the macros in `monitor/parts.html` require."""
 
 
@@ -29,7 +29,7 @@ HELPERS: Final[dict[str, Any]] = {"charts": charts, "summary": summary, "wording
 class Findings:
     """The content of the monitor screen and of the report. A batch has no `view`."""
 
-    conclusion: summary.Conclusion
+    conclusion: wording.Conclusion
     signals: Sequence[wording.Row]
     inputs: Sequence[ColumnStatus]
     input_count: int
@@ -69,7 +69,7 @@ def collect_findings(target: Target, view: MonitorView) -> Findings:
     signals = wording.format_signals(status, is_outdated=view.state == OUTDATED)
     inputs = wording.rank_columns(status.inputs)
     return Findings(
-        conclusion=summary.conclude(view.state, signals, inputs),
+        conclusion=wording.conclude(view.state, signals, inputs),
         signals=signals if view.status else [],
         inputs=inputs,
         input_count=status.input_count,
@@ -89,7 +89,7 @@ def render_batch_report(title: str, report: "DriftReport") -> str:
     """Return the drift report of a batch prediction."""
     signals, inputs = wording.format_findings(report.findings), wording.rank_columns(report.inputs)
     found = Findings(
-        conclusion=summary.conclude_batch(signals, inputs),
+        conclusion=wording.conclude_batch(signals, inputs),
         signals=signals,
         inputs=inputs,
         input_count=len(inputs),

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from sluice_core.api.modelmonitor import ColumnStatus, ModelMonitor, MonitorStatus
-from sluice_core.api.recording import INPUTS_RECORDED
+from sluice_core.api.serving import INPUTS_RECORDED
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError

@@ -11,21 +11,20 @@ from sluice_core.api.holds import HoldKind
 from sluice_core.api.incident import Incident, IncidentState
 from sluice_core.api.metric import GateRole
 from sluice_core.api.server import get_model_uri
+from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.api.status import StableState
-from sluice_core.api.stream import STREAM_LAGGING
 from sluice_core.model_name import format_model
 from sluice_core.phase import RECOMMENDED, Outcome, Phase
 from sluice_core.types import Verdict
 from sluice_kube.resources import Object, name_of, namespace_of
 from sluice_operator.controller.monitor_states import MONITOR_OK
 
-from sluice.services.monitor.summary import describe_client_harm, describe_subsided
+from sluice.services.monitor.wording import describe_client_harm, describe_subsided
 from sluice.services.rollouts.countdown import Countdown
-from sluice.services.rollouts.endings import describe_exposure, describe_reason
 from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import read_wait
-from sluice.services.rollouts.phrases import TOO_SLOW
+from sluice.services.rollouts.phrases import TOO_SLOW, describe_exposure, describe_reason
 from sluice.services.rollouts.status import is_up_to_date
 from sluice.services.rollouts.view import is_log_only
 from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired

@@ -17,7 +17,7 @@ from sluice_operator.controller.label_sync import LABELS_ON_TIME
 
 from sluice.services.installation.access import Access
 from sluice.services.installation.choice import choose_installation
-from sluice.services.messages.error_messages import format_message
+from sluice.services.messages.errors import format_message
 from sluice.services.monitor.incidents import LIST_INCIDENTS
 from sluice.services.monitor.objects import parse_object
 from sluice.services.overview.attention import (

@@ -17,7 +17,7 @@ def summarize_with_incidents(snapshot: Snapshot, incidents: Sequence[Object]) ->
     # slow to import
     from sluice_core.api.incident import IncidentStatus  # noqa: PLC0415
 
-    from sluice.services.monitor.summary import describe_client_harm, describe_subsided  # noqa: PLC0415
+    from sluice.services.monitor.wording import describe_client_harm, describe_subsided  # noqa: PLC0415
 
     harms, active, notes = list[str](), list[Object](), list[str]()
     for one in incidents:

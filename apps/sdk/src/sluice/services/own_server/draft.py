@@ -31,31 +31,30 @@ from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.text import format_count
 from sluice.services.own_server import detect
-from sluice.services.own_server.bodies import (
+from sluice.services.own_server.detect import (
+    BINARY,
     Form,
+    ask_for,
     encode_request,
     is_upload,
     read_requests,
     read_responses,
 )
-from sluice.services.own_server.detect import BINARY, ask_for
 from sluice.services.own_server.feedback import (
     TIMEOUT_SECONDS,
     check_feedback_options,
     warn_about_jobs,
 )
-from sluice.services.own_server.identity import draft_identity
 from sluice.services.own_server.options import Server
 from sluice.services.own_server.probe import (
     Answer,
-    read_secret,
-    save_secret,
-    send_request,
-)
-from sluice.services.own_server.reading import (
     check_ids,
     check_names,
     check_predictions,
+    draft_identity,
+    read_secret,
+    save_secret,
+    send_request,
     warn_about_own_ids,
 )
 from sluice.services.own_server.sample import Sample, store_sample

@@ -1,4 +1,4 @@
-"""`sluice rollout init --url`: the commented ModelDeployment for a server."""
+"""`sluice rollout init --url` and `--log-only`: the commented ModelDeployment for a server."""
 
 import math
 import shlex
@@ -9,25 +9,37 @@ from typing import Any, Final
 
 import yaml
 from sluice_base.allowlist import format_host, qualify_image
-from sluice_base.text import Text
+from sluice_base.text import Option, Text
 from sluice_components.errors import ProjectError
+from sluice_components.model_inputs import class_text
 from sluice_components.project.yaml_document import parse_value
+from sluice_core.api.defaults import build_log_quality_gates
 from sluice_core.api.gate import Labels
-from sluice_core.api.load import parse_documents
+from sluice_core.api.load import parse, parse_documents
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.server import BASE_PATH, ServerGoal
+from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_core.errors import SpecError
 from sluice_kube.resources import Object
+from sluice_ledger.label_parser import parser_for
+from sluice_ledger.logs import LoggedVersion
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.governance_objects import is_governed
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import inform
-from sluice.services.own_server.draft import admit_callers, draft_feedback_model, draft_model
+from sluice.services.own_server.detect import BINARY, ask_for
+from sluice.services.own_server.draft import (
+    GOALS,
+    admit_callers,
+    draft_feedback_model,
+    draft_model,
+    list_options,
+    list_texts,
+)
 from sluice.services.own_server.feedback import build_feedback_gate, choose_first_weight
-from sluice.services.own_server.log_only import draft_log_spec
 from sluice.services.own_server.options import Server
-from sluice.services.policy.canary_policy import build_canary_gate
+from sluice.services.policy.default_policy import build_canary_gate
 from sluice.services.policy.deployment_file import (
     SERVICE_GATES,
     build_default_gate,
@@ -100,6 +112,10 @@ _COMMENTS: Final = {
     "allowMirroring": "A candidate gets copies of requests, which repeat any side effects.",
 }
 
+_OPTIONS: Final = frozenset(
+    {"log_only", "random_split", "version", "candidate_version", "classes", "objective", "positive"}
+)
+
 
 def format_manifest(
     target: Target,
@@ -124,7 +140,7 @@ def format_manifest(
     replicas = draft_replicas(target)
     is_feedback = server.objective == ServerGoal.FEEDBACK
     if server.log_only and not is_feedback:
-        spec = draft_log_spec(server, labels, has_labels=has_labels)
+        spec = _draft_log_spec(server, labels, has_labels=has_labels)
         text = _LOG_TEMPLATE.format(
             metadata=_dump({"name": name} | ({"namespace": namespace} if namespace else {})),
             backend=_dump(spec["backend"]),
@@ -226,3 +242,53 @@ def _dump(value: Any) -> str:
         return str(value).lower()
     style = "'" if '"' in value and value.isprintable() else '"'
     return yaml.safe_dump(value, default_style=style, width=math.inf, allow_unicode=True).strip()
+
+
+def _draft_log_spec(given: Server, labels: Labels | None, *, has_labels: bool) -> dict[str, Any]:
+    """Return the `spec`, with its quality gates written out.
+
+    Raises:
+        SpecError: An option is missing, is invalid, or does not apply.
+    """
+    for name in sorted(list_options(given) - _OPTIONS) + ["no_labels"] * (not has_labels):
+        problem = Text("{} does not apply to {--log-only}", Option(f"--{name.replace('_', '-')}"))
+        raise SpecError(problem, hint="omit it", code="ConflictingArguments")
+    classes, positive = list_texts(given.classes), class_text(given.positive)
+    if given.objective == "score" and not classes:
+        classes = ["0", "1"]
+    if not (classes or given.objective == "amount"):
+        raise ask_for(
+            "the kind of prediction is unknown", Text("pass {--classes}, or {--objective amount}")
+        )
+    if (len(classes) == BINARY and not given.objective) or (
+        given.objective == "detect" and not positive
+    ):
+        raise ask_for("it is unknown whether a class is rare, and which", "pass " + GOALS)
+    parser = parser_for(LoggedVersion.declare("", "", classes, None).target)
+    if labels and labels.default and parser.find_class(labels.default) is None:
+        problem = Text("{--label-default} is {!r}, which the model cannot predict", labels.default)
+        raise SpecError(problem, hint="correct it", code="InvalidDefaultLabel")
+    response: dict[str, Any] = {"classes": classes}
+    if positive or len(classes) == BINARY:
+        response["positive"] = positive or ("1" if set(classes) == {"0", "1"} else classes[1])
+    first = str(given.version or 1)
+    spec: dict[str, Any] = {
+        "backend": {"type": "External"}
+        | ({"randomAssignment": True} if given.random_split else {}),
+        "model": {
+            "version": str(given.candidate_version or first),
+            "baseline": {"version": first},
+            **({"response": response} if classes else {}),
+            "objective": {"goal": given.objective or "classify"},
+        },
+        "strategy": {"type": "Canary" if given.random_split else "Shadow"},
+    }
+    parsed = parse(
+        {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "draft"}, "spec": spec}
+    )
+    gates = [
+        one.to_dict() | ({"labels": labels.to_dict()} if labels else {})
+        for one in build_log_quality_gates(parsed.spec)
+    ]
+    usual = {"alpha", "alphaSafe", "onNoData"}
+    return spec | {"gates": [{key: one[key] for key in one if key not in usual} for one in gates]}

@@ -14,7 +14,7 @@ from sluice_components.evaluate.segments import define_segments
 from sluice_components.imported.features import Features
 from sluice_components.imported.request import ImportRequest
 from sluice_components.imported.sample import NUMBERS, SampleTable, format_names
-from sluice_components.ingest.reader import column_names
+from sluice_components.ingest.open_source import column_names
 from sluice_components.model_inputs import class_text
 from sluice_components.object_store import disable_extra_checksums
 from sluice_components.package.stage import hide_texts

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from sluice_package.digest import MANIFEST
 from sluice_package.errors import DifferentContentError
-from sluice_package.verify import Verification, verify
+from sluice_package.manifest import Verification, verify
 
 from sluice.services.installation.target import Target
 

@@ -10,8 +10,7 @@ from textwrap import indent
 from pydantic import ValidationError
 from sluice_base.processes import run_program
 from sluice_core.api.governance import KeyUse, TrustedKey
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey, read_key_file
+from sluice_core.signing.keys import SHORT_ID, PrivateKey, PublicKey, SigningError, read_key_file
 
 from sluice.services.messages.notices import warn
 from sluice.services.messages.usage import UsageError

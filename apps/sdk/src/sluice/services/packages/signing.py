@@ -12,8 +12,7 @@ from sluice_components.register.signatures import (
     write_signature,
 )
 from sluice_core.signing.envelope import Signer
-from sluice_core.signing.errors import SigningError
-from sluice_core.signing.keys import PrivateKey
+from sluice_core.signing.keys import PrivateKey, SigningError
 from sluice_core.signing.package import verify_signature
 
 from sluice.services.approvals.attestations import open_stored

@@ -14,7 +14,7 @@ from sluice_package.package import ModelPackage
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import parse_option
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.notices import warn
 from sluice.services.messages.text import format_count
 

@@ -9,11 +9,15 @@ from pathlib import Path
 from typing import Any
 
 from sluice_base.text import Text
-from sluice_core.api.default_gates import DEFAULTS, FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.defaults import QUALITY_STEP
+from sluice_core.api.defaults import (
+    DEFAULTS,
+    FAMILY_ALPHA,
+    QUALITY_STEP,
+    build_log_quality_gates,
+    sum_guardrail_alpha,
+)
 from sluice_core.api.gate import OnHarm
 from sluice_core.api.holds import OPT_OUT
-from sluice_core.api.log_defaults import build_log_quality_gates
 from sluice_core.api.metric import DELAYED_METRICS
 from sluice_core.api.scalars import format_duration, format_with_days
 from sluice_core.api.v1alpha1 import (
@@ -48,12 +52,13 @@ from sluice.services.messages.notices import warn_about_cluster
 from sluice.services.policy.plan_forecast import (
     LabelForecast,
     LabelTraffic,
+    StorageForecast,
     format_assumptions,
     format_estimate,
+    list_storage_notes,
 )
 from sluice.services.policy.plan_model import PlannedModel, describe_server, read_model
 from sluice.services.policy.plan_routes import plan_routes
-from sluice.services.policy.plan_storage import StorageForecast, list_storage_notes
 from sluice.services.rollouts.hypotheses import (
     describe_harm,
     describe_safety,

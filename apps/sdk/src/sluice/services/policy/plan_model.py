@@ -19,7 +19,7 @@ from sluice_package.objective import Goal, Objective, choose_positive, read_obje
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 
 if TYPE_CHECKING:
     from sluice_package.package import ModelPackage

@@ -7,7 +7,7 @@ from typing import Any
 from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_judge.gates import build_hypotheses, can_tally
-from sluice_judge.pairs.review_plan import estimate_review_labels
+from sluice_judge.pairs.review_update import estimate_review_labels
 from sluice_kube.resources import Object
 from sluice_operator.rollout.batches import needs_requests
 from sluice_operator.rollout.concerns import needs_proof

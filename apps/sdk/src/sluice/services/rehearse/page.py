@@ -12,8 +12,7 @@ from sluice_ui.formats import format_percent
 
 from sluice.services.messages.durations import format_seconds
 from sluice.services.messages.templates import render_report
-from sluice.services.rehearse.report import COLUMNS, RehearsalReport, format_row
-from sluice.services.rehearse.statistics import TrialStatistics
+from sluice.services.rehearse.report import COLUMNS, RehearsalReport, TrialStatistics, format_row
 
 # Promotion is not green, because it is the wrong outcome for a worse candidate.
 _OUTCOMES: Final[dict[TrialOutcome, tuple[str, Colour]]] = {

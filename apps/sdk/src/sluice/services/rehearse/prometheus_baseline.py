@@ -13,9 +13,7 @@ from sluice_core.types import Arm, GateQuery
 from sluice_operator.controller.engines import ENGINES
 from sluice_operator.controller.settings import prometheus_settings
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import (
-    MetricNames,
-)
+from sluice_operator.evidence.prometheus.queries import MetricNames
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 
 PERIODS = (timedelta(days=1), timedelta(hours=6), timedelta(hours=1))

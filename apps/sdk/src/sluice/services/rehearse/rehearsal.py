@@ -33,7 +33,6 @@ from sluice_operator.simulation.trial import Trial, Users, choose_poll_interval
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds, parse_label_delay
 from sluice.services.messages.notices import inform
-from sluice.services.rehearse.advice import build_advice, needs_more_runs
 from sluice.services.rehearse.candidate import parse_candidates
 from sluice.services.rehearse.choices import (
     DEFAULT_CANDIDATES,
@@ -44,8 +43,12 @@ from sluice.services.rehearse.choices import (
 from sluice.services.rehearse.parallel import TrialPlan, run_trials
 from sluice.services.rehearse.policy import Policy
 from sluice.services.rehearse.prometheus_baseline import BaselineTraffic, measure_baseline
-from sluice.services.rehearse.report import RehearsalReport
-from sluice.services.rehearse.statistics import TrialStatistics
+from sluice.services.rehearse.report import (
+    RehearsalReport,
+    TrialStatistics,
+    build_advice,
+    needs_more_runs,
+)
 
 LOG_LINES: Final = 10
 """The maximum number of progress lines in a log."""

@@ -17,7 +17,7 @@ from sluice_package.atomic_write import write_atomically
 
 from sluice.services.installation.target import format_hint
 from sluice.services.labels.file_submission import Show, submit_records
-from sluice.services.labels.record_spool import LocatedRecord
+from sluice.services.labels.outcome_files import LocatedRecord
 from sluice.services.messages.notices import warn
 from sluice.services.review import label_studio, spreadsheet
 from sluice.services.review.queue import GivenLabel, ReviewQueue

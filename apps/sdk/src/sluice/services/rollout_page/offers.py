@@ -20,8 +20,8 @@ from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.model_names import name_model, name_models
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts, choose_revision
-from sluice_operator.rollout.acceptance import list_keys
 from sluice_operator.rollout.default_quality import require_quality
+from sluice_operator.rollout.findings import list_keys
 from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.holds import forbids_next_step
 from sluice_operator.rollout.rules.actions import ENDS_STEP, apply_user_action, find_previous_stable

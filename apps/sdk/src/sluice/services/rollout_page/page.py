@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import chain, groupby
+from pathlib import Path
 from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
@@ -22,26 +23,39 @@ from sluice_operator.controller.stored_messages import restore_message
 from sluice_operator.rollout.default_quality import require_quality
 from sluice_operator.rollout.gates import find_awaited_gates
 from sluice_operator.rollout.status import Status
+from sluice_package.atomic_write import write_text_atomically
 from sluice_ui.charts import Chart
+from sluice_ui.formats import capitalize
 
+from sluice.services.history.explain import NumberedDecision, decisions_to_dict
+from sluice.services.history.outcome import find_outcome
+from sluice.services.history.source import ReplayedAttempt
 from sluice.services.installation.target import Target
+from sluice.services.messages.templates import render_report
 from sluice.services.monitor.incidents import read_incidents
 from sluice.services.overview.attention import Finding, Inspection, Topic, describe_incident
-from sluice.services.rollout_page.advice import Advice, choose_advice
 from sluice.services.rollout_page.charts import draw_traffic
 from sluice.services.rollout_page.headline import (
     FAILURES,
+    Advice,
     Headline,
+    choose_advice,
     describe_ending,
     describe_status,
     describe_stopped,
 )
 from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
-from sluice.services.rollout_page.record import AttemptRecord, Plain, read_record, refine_record
+from sluice.services.rollout_page.record import (
+    AttemptRecord,
+    Plain,
+    build_record,
+    read_record,
+    refine_record,
+)
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
 from sluice.services.rollouts.gate_line import fold_gates, is_starting
-from sluice.services.rollouts.preview import describe_preview
+from sluice.services.rollouts.phrases import describe_preview
 from sluice.services.rollouts.routes import Route
 from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
 from sluice.services.rollouts.undos import find_undos
@@ -302,3 +316,25 @@ def _build_current(
         replace(one, state="Interrupted") if one.state == "Running" else one for one in page.steps
     ]
     return replace(page, steps=steps) if is_stopped else page
+
+
+def write_report(
+    path: Path, record: ReplayedAttempt, decisions: Sequence[NumberedDecision]
+) -> None:
+    """Write the page."""
+    whole = build_record(record.name, record.attempt, record.replay, record.checkpoint)
+    page = build_attempt_page(whole)
+    explanation, ending = decisions_to_dict(record, decisions), describe_ending(page.record, ())
+    outcome = find_outcome(record.replay, record.attempt, record.later_events)
+    reason = capitalize(outcome.reason and f"{outcome.reason}.")
+    text = render_report(
+        "rollout/report.html",
+        page=page,
+        headline=Headline(ending.tone, f"{outcome.lead}.", [reason]),
+        explanation=explanation,
+        why=record.why,
+        is_replayed=record.is_replayed,
+        count=len(record.replay),
+        equal=not any(record.mismatched),
+    )
+    write_text_atomically(path, text)

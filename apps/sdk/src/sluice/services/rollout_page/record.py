@@ -27,11 +27,17 @@ from sluice_operator.rollout.status import GateState
 from sluice.services.history.counterfactual import changed_anything
 from sluice.services.history.explain import NumberedDecision, explain_decision
 from sluice.services.history.outcome import find_overturned
-from sluice.services.history.source import ReplayedAttempt
-from sluice.services.history.verify_record import find_mismatches
-from sluice.services.messages.error_messages import format_message
-from sluice.services.rollout_page.journal import add_details, read_outline, replay_moment
-from sluice.services.rollout_page.series import GatePoint, Series, is_counting, is_gap
+from sluice.services.history.source import ReplayedAttempt, find_mismatches
+from sluice.services.messages.errors import format_message
+from sluice.services.rollout_page.series import (
+    GatePoint,
+    Series,
+    add_details,
+    is_counting,
+    is_gap,
+    read_outline,
+    replay_moment,
+)
 
 Plain = Mapping[str, Any]
 DETAILED_PAGES: Final = 2

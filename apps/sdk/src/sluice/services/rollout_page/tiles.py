@@ -24,8 +24,7 @@ from sluice.services.rollout_page import charts
 from sluice.services.rollout_page.record import AttemptRecord, Plain
 from sluice.services.rollout_page.series import GatePoint
 from sluice.services.rollouts.gate_line import GateLine, describe_gate
-from sluice.services.rollouts.hypotheses import describe_harm
-from sluice.services.rollouts.verdict_wording import describe_goal
+from sluice.services.rollouts.hypotheses import describe_goal, describe_harm
 from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 MAX_FIGURES: Final = 6

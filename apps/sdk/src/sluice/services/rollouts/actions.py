@@ -20,7 +20,7 @@ from sluice_operator.rollout.status import CONCERN_PAUSES, Status
 
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.messages.stored_text import PROMOTE_FULLY, parse_stored
+from sluice.services.messages.python_wording import PROMOTE_FULLY, parse_stored
 from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waivers import Confirm, UnnamedFindingError, choose_keys
 

@@ -1,11 +1,13 @@
 """States in plain words what a gate tests. Harm and safety have different limits."""
 
+from sluice_core.api.gate import OnHarm
 from sluice_core.api.metric import METRICS, PAIRED_ONLY, get_baseline
 from sluice_core.api.v1alpha1 import Comparison, Gate, MarginUnit, Metric
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.pairs.recall import HALF, MANY_TIMES, SLACK, compute_flag_limits
 from sluice_judge.segment_e_values import THIN_SHARE, compute_limits
 from sluice_judge.segment_findings import SegmentFinding, format_figures, format_limit
+from sluice_operator.rollout.status import GateState
 
 _EXAMPLE_SHARES = (0.5, 0.1)
 
@@ -131,3 +133,22 @@ def _describe(gate: Gate, side: str, limit: float) -> str:
     if gate.comparison is Comparison.ABSOLUTE:
         return f"{known.predicate} {percent}% of the time{rows}"
     return f"has a rate of {noun} {relation} {limit:g} times that of stable{rows}"
+
+
+def describe_verdicts(gate: Gate) -> str:
+    """Return each possible finding of a gate with its condition."""
+    harm = "Harm, which pauses the rollout," if gate.on_harm is OnHarm.PAUSE else "Harm"
+    conditions = {
+        harm: "" if gate.metric is Metric.PREDICTED_TOTAL else describe_harm(gate),
+        "Safe": describe_safety(gate),
+        "a trade-off": describe_trade_off(gate),
+    }
+    return "; ".join(f"{finding} if it {text}" for finding, text in conditions.items() if text)
+
+
+def describe_goal(gate: Gate, state: GateState) -> str:
+    """Return what Safe proves, which changes when a user accepts a detector's trade-off."""
+    if not (state.evidence.paired and state.evidence.paired.tally.matches_flags):
+        return describe_safety(gate)
+    recall = f"{get_baseline(gate.name)}'s recall"
+    return f"loses less than {100 * gate.margin:g}% of {recall} if both flag as many rows"

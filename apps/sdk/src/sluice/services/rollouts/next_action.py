@@ -15,8 +15,7 @@ from sluice.services.rollouts.gate_line import (
     suspects_harm,
 )
 from sluice.services.rollouts.log_only import advise_on_logs
-from sluice.services.rollouts.phrases import TOO_SLOW
-from sluice.services.rollouts.preview import describe_sign_off
+from sluice.services.rollouts.phrases import TOO_SLOW, describe_sign_off
 from sluice.services.rollouts.routes import BATCH
 from sluice.services.rollouts.status import STOPPED, Snapshot, is_up_to_date
 from sluice.services.rollouts.view import (

@@ -1,11 +1,15 @@
-"""Plain phrases for the codes in a deployment's status."""
+"""Plain phrases for the codes and states in a deployment's status."""
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
+from sluice_base.text import join_names
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.metric import METRICS
 from sluice_core.tally import Unpaired
 from sluice_judge.pair_evidence import Concern, LabelProblem
+from sluice_kube.resources import Object
+from sluice_operator.controller.stored_messages import get_param, restore_message
 
 WAITING: Final[dict[str, str]] = {
     HoldKind.SUSPENDED: "keeps its current traffic, because the rollout is suspended",
@@ -155,3 +159,59 @@ OBSTACLES: Final[dict[str, tuple[str, str]]] = {
 
 A reason is a template, in which `baseline` names the model that the gate compares with.
 """
+
+_MAX_NAMED: Final = 5
+
+
+def describe_reason(ending: Mapping[str, Any], status: Mapping[str, Any]) -> str:
+    """Return the words that follow "was rolled back", or "" if the cause has no short form."""
+    if ending.get("code") != "GateHarm":
+        return CAUSES.get(ending.get("code", ""), "")
+    gate = get_param(restore_message(ending["cause"], ending), "gate")
+    is_latest = ending.get("number") in {None, status.get("attempt")}
+    gates = status.get("gates", ()) if is_latest else ()
+    metric = next((one["metric"] for one in gates if one["name"] == gate), "")
+    return ", because " + HARMS.get(metric, f"the gate `{gate}` proved harm")
+
+
+def describe_exposure(ending: Mapping[str, Any], spec: Mapping[str, Any] | None) -> str:
+    """Return who got a removed model's predictions, or "" if that is unknown.
+
+    `spec` is the one under which the attempt ran, or None if it is no longer known.
+    """
+    if (peak := ending.get("peakWeight")) is None:
+        return ""
+    if peak:
+        return f"Clients were exposed to it, at a traffic weight of up to {peak}%."
+    if spec is None:
+        return "It had no share of the live traffic."
+    if find_preview(spec):
+        return "Only testers can have received its predictions, in the preview."
+    return "No client was affected, because it never served live traffic."
+
+
+def describe_sign_off(status: Object) -> str:
+    """Return the message without its command if testers can sign off now, or else ""."""
+    if status.get("code") != "WaitingForSignOff":
+        return ""
+    message = restore_message(status.get("decided") or status["message"], status)
+    return get_param(message, "without_command")
+
+
+def find_preview(spec: Mapping[str, Any]) -> Object | None:
+    """Return the preview of a spec, which can only be its first step."""
+    first: Object = (spec.get("strategy", {}).get("steps") or [{}])[0]
+    return first.get("preview")
+
+
+def describe_preview(body: Object) -> str:
+    """Return how to try the candidate, or "" unless the rollout waits for a sign-off."""
+    spec = body["spec"]
+    preview = find_preview(spec)
+    if not preview or (body.get("status") or {}).get("code") != "WaitingForSignOff":
+        return ""
+    testers, access = preview["testers"], spec.get("access")
+    is_open = access is None or access.get("anonymous")
+    how = f"the header `x-sluice-user: {testers[0]}`" if is_open else "a tester's token"
+    names = join_names(testers, _MAX_NAMED)
+    return f"To try it, send requests to the usual URL with {how}. Testers: {names}."

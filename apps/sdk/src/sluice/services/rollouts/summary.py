@@ -11,7 +11,6 @@ from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, P
 from sluice_kube.resources import Object, name_of
 
 from sluice.services.installation.base_url import describe_base_url
-from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import (
     GateLine,
@@ -21,8 +20,13 @@ from sluice.services.rollouts.gate_line import (
 )
 from sluice.services.rollouts.log_only import describe_logs
 from sluice.services.rollouts.next_action import NextAction, choose_action
-from sluice.services.rollouts.phrases import CAUSES, HARMS
-from sluice.services.rollouts.preview import describe_preview, describe_sign_off
+from sluice.services.rollouts.phrases import (
+    CAUSES,
+    HARMS,
+    describe_exposure,
+    describe_preview,
+    describe_sign_off,
+)
 from sluice.services.rollouts.status import (
     PENDING_MESSAGE,
     STOPPED,

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import Hold, HoldKind, build_change_hold
 from sluice_core.api.metric import select_metrics
-from sluice_core.api.stream import STREAM_LAGGING
+from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.model_name import EXTERNAL_PREFIX, format_model
 from sluice_core.phase import TRIAL_PHASES, show_log_outcome
 from sluice_core.text import format_count

@@ -20,11 +20,11 @@ from sluice.errors import RolloutError, UnavailableError, WaitTimeoutError
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target, format_hint
 from sluice.services.messages.notices import inform, warn
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.python_wording import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
-from sluice.services.rollouts.endings import describe_exposure
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.holds import Wait, read_wait
+from sluice.services.rollouts.phrases import describe_exposure
 from sluice.services.rollouts.progress_log import ProgressLog, list_progress
 from sluice.services.rollouts.python_advice import name_call
 from sluice.services.rollouts.routes import format_route

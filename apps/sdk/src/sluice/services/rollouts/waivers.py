@@ -7,7 +7,7 @@ from sluice_core.api.holds import FINDING_KINDS, MAX_HOLD_TEXT, Hold, HoldKind
 from sluice_core.errors import SpecError
 from sluice_core.phase import ActionVerb
 from sluice_judge.pair_evidence import Concern
-from sluice_operator.rollout.acceptance import list_keys
+from sluice_operator.rollout.findings import list_keys
 from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.rollout.status import Status
 

@@ -36,19 +36,17 @@ from sluice_monitor.server.metrics import MonitorCollector, build_registry
 from sluice_operator.backend.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.backend.local.free_ports import LOOPBACK
 from sluice_operator.backend.local.runtime import ServingRuntime
-from sluice_operator.controller.clock import SteadyClock
 from sluice_operator.controller.notifier import Notifier
 from sluice_operator.controller.settings import prometheus_settings
+from sluice_operator.controller.timing import SteadyClock
 from sluice_operator.controller.tracing import export_traces
-from sluice_operator.evidence.backtests import read_backtest
 from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.by_user import EvidenceByUser
-from sluice_operator.evidence.comparison import UnknownInterface, compare_models
-from sluice_operator.evidence.envoy import EnvoyEvidence
-from sluice_operator.evidence.envoy_users import EnvoyUserCounters
+from sluice_operator.evidence.comparison import UnknownInterface, compare_models, read_backtest
+from sluice_operator.evidence.envoy import EnvoyEvidence, EnvoyUserCounters
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.metric_names import RUNTIME
+from sluice_operator.evidence.prometheus.queries import RUNTIME
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.gateway_sync import GatewaySync
@@ -65,12 +63,8 @@ from sluice.services.audit_log.checkpoints import sign_regularly
 from sluice.services.audit_log.events import follow_pending
 from sluice.services.installation.local.archive import maintain_archive
 from sluice.services.installation.local.retention import enforce_retention
-from sluice.services.installation.model_registry import (
-    WorkspaceRegistry,
-    build_resolver,
-    tracking_uri,
-)
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_error
+from sluice.services.installation.registry import WorkspaceRegistry, build_resolver, tracking_uri
+from sluice.services.messages.errors import KNOWN_ERRORS, format_error
 from sluice.services.notifications import find_receivers_file
 from sluice.services.server.labels import run_label_server, run_verdict_server
 from sluice.services.server.views import fill_on_resolve, refill_regularly

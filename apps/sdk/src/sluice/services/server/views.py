@@ -23,7 +23,7 @@ from sluice_package.package import ModelPackage
 
 from sluice.services.features.store_access import TIMEOUT_SECONDS
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 
 logger: Final = logging.getLogger("sluice.features")
 REFILL_SECONDS: Final = 300.0

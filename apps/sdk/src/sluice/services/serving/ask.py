@@ -16,7 +16,7 @@ from sluice_client import ModelMetadata, Prediction, Predictor
 from sluice_client.endpoints import SUBJECT_HEADER, USER_HEADER
 from sluice_client.v2 import PROBABILITIES, build_inputs, build_request
 from sluice_components.errors import DataError
-from sluice_components.ingest.reader import column_names
+from sluice_components.ingest.open_source import column_names
 from sluice_components.ingest.stage import build_table
 from sluice_components.project.config import UNREADABLE, Project
 from sluice_components.project.load import load_project
@@ -38,7 +38,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice.services.messages.stored_text import omit_row_number
+from sluice.services.messages.python_wording import omit_row_number
 from sluice.services.project import parse_source
 from sluice.services.serving.served_model import (
     TOKEN_VARIABLE,

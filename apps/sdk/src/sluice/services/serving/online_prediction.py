@@ -19,9 +19,9 @@ from sluice_client.endpoints import METADATA_SECONDS
 from sluice_client.results import ModelMetadata
 from sluice_client.v2 import PROBABILITIES, to_json_value
 from sluice_components.errors import ContractError
-from sluice_components.table.arrow_types import to_text
 from sluice_components.table.cells import clean_text
 from sluice_components.table.convert import SettledFormat, convert_column
+from sluice_components.table.declared import to_text
 from sluice_components.table.format import MISSING_WORDS, TableFormat
 from sluice_components.table.spellings import to_settings
 from sluice_package.portable.output_rule import PROBABILITY_PREFIX
@@ -38,7 +38,7 @@ from sluice.errors import (
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice.services.messages.stored_text import omit_row_number, parse_stored
+from sluice.services.messages.python_wording import omit_row_number, parse_stored
 from sluice.services.serving.served_model import find_problems, open_predictor
 from sluice.services.tables.frames import expose_inputs
 

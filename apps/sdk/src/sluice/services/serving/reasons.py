@@ -25,7 +25,7 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.ledger_access import open_named_ledger
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 from sluice.services.rollouts.status import open_rollouts
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from sluice_base.text import Text
-from sluice_core.api.access import TokenSource
+from sluice_core.api.serving import TokenSource
 from sluice_core.errors import SpecError
 from sluice_kube.errors import SluiceError
 from sluice_kube.resources import MODEL_DEPLOYMENT
@@ -20,7 +20,7 @@ from sluice.services.installation.home import report_new_home
 from sluice.services.installation.target import Target
 from sluice.services.installation.token_store import FileStore, SecretStore
 from sluice.services.messages.notices import warn
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.python_wording import parse_stored
 from sluice.services.rollouts.status import open_rollouts
 
 __all__ = [

@@ -20,7 +20,7 @@ from sluice.services.audit_log.access import open_audit_log
 from sluice.services.audit_log.events import deliver_pending, find_actor, submit_event
 from sluice.services.installation.registry import Registry
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import warn
 
 Indexes = Sequence[tuple[str, bytes]]

@@ -15,7 +15,7 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.errors import SpecError
 from sluice_core.governance.evidence import select_signers
 from sluice_core.phase import Phase
-from sluice_core.signing.errors import SigningError
+from sluice_core.signing.keys import SigningError
 from sluice_core.signing.stage import parse_statement, require_passed
 from sluice_kube.errors import ForbiddenError
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pandas as pd
 import pyarrow as pa
-from sluice_components.table.arrow_types import simplify_type
+from sluice_components.table.declared import simplify_type
 from sluice_package.portable.fields import ABSENT, fill_absent, find_column, match_names
 
 from sluice.errors import InvalidInputError

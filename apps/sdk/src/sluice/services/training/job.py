@@ -25,17 +25,17 @@ from sluice_kube.resources import (
     name_of,
 )
 from sluice_pipelines.errors import PipelineError
-from sluice_pipelines.kubernetes_config import START_SECONDS, USER
 from sluice_pipelines.pod.executor import PodTimeouts
 from sluice_pipelines.pod.failure_reason import find_phase, find_problem, has_ended
 from sluice_pipelines.pod.spec import CONTAINER, PIPELINE_LABEL
 from sluice_pipelines.progress import OnProgress, Step, StepState
 from sluice_pipelines.settings import ClusterSettings, StepSettings, is_own_task
+from sluice_pipelines.to_kubeflow import START_SECONDS, USER
 from sluice_pipelines.train import ClusterTarget
 
 from sluice.services.doctor.images import PULL_ERRORS, is_pull_hopeless
 from sluice.services.idempotency import KEY_LABEL
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.python_wording import parse_stored
 from sluice.services.training.worker import MARK
 
 Plain = dict[str, Any]

@@ -17,11 +17,10 @@ from sluice_components.draft.project import Draft
 from sluice_components.draft.yaml_text import write_value
 from sluice_components.errors import ProjectError
 from sluice_components.own_code.call import write_files
-from sluice_components.project.avro_schemas import list_schema_files
 from sluice_components.project.config import Project
+from sluice_components.project.includes import inline_views, list_schema_files, list_view_files
 from sluice_components.project.load import build_project
 from sluice_components.project.own_code import find_own_code
-from sluice_components.project.shared_views import inline_views, list_view_files
 from sluice_components.project.target import StatedObjective
 from sluice_components.project.yaml_document import Document, parse_document, read_text
 from sluice_package.atomic_write import replace_atomically

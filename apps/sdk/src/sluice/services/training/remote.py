@@ -19,8 +19,7 @@ from sluice_pipelines.errors import KubeflowAccessError, KubeflowUnavailableErro
 from sluice_pipelines.git import find_commit
 from sluice_pipelines.kubeflow.client import Kubeflow, Schedule
 from sluice_pipelines.kubeflow.cron import ZONE, find_next_time, to_kubeflow_cron
-from sluice_pipelines.kubeflow.run_status import RunStatus
-from sluice_pipelines.kubeflow.wait import PollSettings, wait_for_run
+from sluice_pipelines.kubeflow.run_status import PollSettings, RunStatus, wait_for_run
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.pod.run import PodRun, require_remote_sources, run_pods
 from sluice_pipelines.settings import (

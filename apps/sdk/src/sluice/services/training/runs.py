@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from sluice_base.text import Text
-from sluice_components.register.run_history import (
+from sluice_components.register.mlflow_run import (
     TrainingRun,
     TrialRun,
     read_run_ids,
@@ -18,7 +18,7 @@ from sluice_components.registry import sqlite_file
 from sluice_core.types import REGISTRY_PREFIX
 
 from sluice.errors import InvalidInputError, NotFoundError
-from sluice.services.installation.model_registry import tracking_uri
+from sluice.services.installation.registry import tracking_uri
 from sluice.services.installation.target import Target, format_hint
 
 __all__ = ["TrainingRun", "TrialRun", "read_runs", "read_trials"]

@@ -42,7 +42,7 @@ def main(request: Path) -> int:
     with fork_module_runner() as runner, os.fdopen(os.dup(1), "w") as log:
         from sluice_pipelines.errors import PipelineFailedError  # noqa: PLC0415
 
-        from sluice.services.messages.error_messages import KNOWN_ERRORS  # noqa: PLC0415
+        from sluice.services.messages.errors import KNOWN_ERRORS  # noqa: PLC0415
 
         reporter = _Reporter(log)
         try:

@@ -21,7 +21,7 @@ from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS, format_message
+from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import inform
 from sluice.services.messages.usage import check_usage
 from sluice.services.packages.loading import open_package

@@ -3,8 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator
 
-from sluice_core.api.default_gates import FAMILY_ALPHA, sum_guardrail_alpha
-from sluice_core.api.defaults import TYPES_WITH_STEPS
+from sluice_core.api.defaults import FAMILY_ALPHA, TYPES_WITH_STEPS, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_DRIFT_GATES, MAX_SHIFT_GATES, MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric, Spec, StrategyType
 from sluice_core.api.validation.gate import cel_alpha, cel_is_paired, cel_role

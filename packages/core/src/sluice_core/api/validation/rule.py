@@ -1,8 +1,9 @@
 """The type of an admission rule."""
 
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from sluice_core.api.v1alpha1 import Gate, Spec
 
@@ -11,6 +12,9 @@ WITH_GATES = ("ModelDeployment", "GateTemplate", "ClusterGateTemplate")
 Check = Callable[[Spec], Iterator[str]]
 """Yields a message with the field path and a remedy for each violation."""
 Section = TypeVar("Section")
+
+_IS_POSITIVE: Final = re.compile(r"\bduration\(([\w.]+)\) > duration\('0s'\)")
+_CALL: Final = re.compile(r"\bduration\(([\w.']+)\)")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -24,7 +28,7 @@ class Rule:
     cel: str
     """The expression that the API server evaluates. True means valid.
 
-    `duration(...)` also reads days and weeks, and returns nanoseconds. See `cel_durations.py`.
+    `duration(...)` also reads days and weeks, and returns nanoseconds. See `rule.py`.
 
     Source: https://kubernetes.io/docs/reference/using-api/cel/
     """
@@ -64,3 +68,20 @@ class SectionRules(Generic[Section]):
                 yield f"{at}: {message}"
 
         return Rule(name=name, at=at, cel=cel, message=message, check=check)
+
+
+def expand_durations(rule: str) -> str:
+    """Replace each `duration(...)` in a rule with an expression for its nanoseconds."""
+    return _CALL.sub(_expand_call, _IS_POSITIVE.sub(r"\1.matches('[1-9]')", rule))
+
+
+def _expand_call(call: re.Match[str]) -> str:
+    """Read the weeks and the days as hours, and scale them. Each occurs at most once."""
+    field = call[1]
+    if field.startswith("'"):
+        return f"int({call[0]})"
+    large = (
+        f"{hours}*int(duration('0s'+{field}.find('[0-9.]+{unit}').replace('{unit}','h')))"
+        for unit, hours in (("w", 168), ("d", 24))
+    )
+    return f"({' + '.join(large)} + int(duration('0s'+{field}.find('[^wd]*$'))))"

@@ -3,9 +3,6 @@
 from collections.abc import Iterator
 
 from sluice_core.api.v1alpha1 import Gate, Spec
-from sluice_core.api.validation.access import ACCESS, check_unique_clients
-from sluice_core.api.validation.answers import ANSWERS
-from sluice_core.api.validation.autoscaling import AUTOSCALING
 from sluice_core.api.validation.cross_field import (
     CROSS_FIELD,
     check_family_alpha,
@@ -20,8 +17,14 @@ from sluice_core.api.validation.monitor import INCIDENT, MONITOR, check_unique_k
 from sluice_core.api.validation.retraining import RETRAINING
 from sluice_core.api.validation.rule import WITH_GATES, Rule
 from sluice_core.api.validation.server import SERVER
+from sluice_core.api.validation.serving import (
+    ACCESS,
+    ANSWERS,
+    AUTOSCALING,
+    STREAM,
+    check_unique_clients,
+)
 from sluice_core.api.validation.strategy import STEP, STRATEGY
-from sluice_core.api.validation.stream import STREAM
 from sluice_core.errors import Problem
 
 DURATION_RULE = Rule(

@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 from sluice_kube.client import KubernetesClient
 from sluice_kube.errors import ForbiddenError, NotFoundError
 from sluice_kube.interface import ObjectList
-from sluice_kube.kubeconfig import read_kubeconfig
+from sluice_kube.login import read_kubeconfig
 from sluice_kube.resources import MODEL_DEPLOYMENT, NAMESPACE, Kind, Object, name_of, namespace_of
 from typing_extensions import override
 

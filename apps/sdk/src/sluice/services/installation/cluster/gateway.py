@@ -21,7 +21,7 @@ from sluice.services.installation.cluster_services import ClusterServices, conne
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.router import Router
 from sluice.services.installation.target import Target, format_hint
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 from sluice.services.messages.notices import warn
 
 

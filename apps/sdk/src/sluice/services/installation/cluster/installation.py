@@ -22,8 +22,11 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.home import PENDING_AUDIT
 from typing_extensions import override
 
-from sluice.services.installation.cluster.apply import apply_documents, delete_object
-from sluice.services.installation.cluster.objects import ClusterObjects
+from sluice.services.installation.cluster.objects import (
+    ClusterObjects,
+    apply_documents,
+    delete_object,
+)
 from sluice.services.installation.cluster.presence import (
     connect_if_installed,
     warn_if_not_installed,

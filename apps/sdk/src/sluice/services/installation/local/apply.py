@@ -6,9 +6,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from sluice_base.errors import CodedError
-from sluice_core.api.access import Access
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.load import Documents
+from sluice_core.api.serving import Access
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_core.api.validation.deployment import find_invalid_names
 from sluice_core.controller.metadata import describe_author

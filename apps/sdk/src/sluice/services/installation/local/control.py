@@ -14,12 +14,11 @@ from sluice_base.environment import read_user_variables
 from sluice_base.errors import CODE_MARK
 from sluice_base.processes import Child
 from sluice_core.errors import SpecError
-from sluice_core.local.exit_watch import watch_exit
-from sluice_core.local.process import Process
+from sluice_core.local.process import Process, watch_exit
 from sluice_kube.errors import ExternalError
 from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
 from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool, is_free
-from sluice_operator.backend.local.survivors import (
+from sluice_operator.backend.local.supervisor import (
     is_gateway_running,
     list_survivors,
     stop_survivors,
@@ -31,7 +30,7 @@ from sluice.errors import InvalidInputError
 from sluice.services import defaults
 from sluice.services.installation.home import Endpoint, find_endpoint, parse_endpoint
 from sluice.services.messages.notices import inform, warn
-from sluice.services.messages.stored_text import parse_stored
+from sluice.services.messages.python_wording import parse_stored
 
 DEFAULT_PORT = defaults.PORT
 START_SECONDS = 120.0

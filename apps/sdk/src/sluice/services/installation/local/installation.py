@@ -268,7 +268,7 @@ class LocalInstallation(Installation):
 
     @override
     def locate_registry(self, workspace: Path) -> str:
-        from sluice.services.installation.model_registry import tracking_uri
+        from sluice.services.installation.registry import tracking_uri
 
         return tracking_uri(workspace)
 

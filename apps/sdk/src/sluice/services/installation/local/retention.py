@@ -15,7 +15,7 @@ from sluice_operator.local_mode.home import MAX_RETENTION_DAYS, NAMESPACE, Home
 from sluice.errors import InvalidInputError
 from sluice.services.installation.home import open_home, report_new_home
 from sluice.services.installation.target import Target
-from sluice.services.messages.error_messages import KNOWN_ERRORS
+from sluice.services.messages.errors import KNOWN_ERRORS
 
 EXPIRY_SECONDS: Final = 3600.0
 log = logging.getLogger(__name__)

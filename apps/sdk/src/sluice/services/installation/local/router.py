@@ -7,7 +7,7 @@ from sluice_base.text import Phrase, Text
 from sluice_kube.errors import ExternalError
 from sluice_operator.backend.local.free_ports import LOOPBACK, format_url
 from sluice_operator.backend.local.runtime import read_model_folder
-from sluice_operator.backend.local.survivors import is_gateway_running
+from sluice_operator.backend.local.supervisor import is_gateway_running
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import lock_owner_pid
 from sluice_package.example_requests import build_example_inputs

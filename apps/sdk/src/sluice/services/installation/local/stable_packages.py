@@ -11,7 +11,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.local_mode.home import Home
 from sluice_package.manifest import read_manifest
 
-from sluice.services.installation.model_registry import build_resolver, tracking_uri
+from sluice.services.installation.registry import build_resolver, tracking_uri
 from sluice.services.messages.notices import warn
 
 

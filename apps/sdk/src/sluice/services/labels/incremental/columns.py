@@ -10,8 +10,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from sluice_base.text import Text
 from sluice_components.predict.batch_revision import BATCH_REQUEST_ID
-from sluice_components.table.arrow_types import has_text
-from sluice_components.table.declared import INVALID_TEXT, find_declared
+from sluice_components.table.declared import INVALID_TEXT, find_declared, has_text
 from sluice_components.table.duplicates import remove_marks
 from sluice_components.table.outcomes import OutcomeNumbers
 from sluice_ledger.errors import LedgerError

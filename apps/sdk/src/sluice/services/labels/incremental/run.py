@@ -37,7 +37,6 @@ from sluice.services.labels.file_submission import (
     warn_about_ids,
 )
 from sluice.services.labels.incremental.columns import ColumnMatcher
-from sluice.services.labels.incremental.file_reader import read_files
 from sluice.services.labels.incremental.progress import (
     NO_RANK,
     POSITIONS,
@@ -47,11 +46,10 @@ from sluice.services.labels.incremental.progress import (
     build_key,
     find_top_rank,
 )
-from sluice.services.labels.incremental.query_reader import read_query
-from sluice.services.labels.incremental.recent_rows import RecentRows, RowLog
+from sluice.services.labels.incremental.readers import read_files, read_query
 from sluice.services.labels.incremental.sender import ImportReport, SendOptions, send_labels
-from sluice.services.labels.incremental.staging import stage_rows
-from sluice.services.messages.error_messages import format_error
+from sluice.services.labels.incremental.staging import RecentRows, RowLog, stage_rows
+from sluice.services.messages.errors import format_error
 from sluice.services.messages.notices import warn
 from sluice.services.project import parse_source
 

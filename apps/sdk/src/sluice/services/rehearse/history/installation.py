@@ -4,19 +4,27 @@ The ledger, the monitor, training, backtests, the registry and the rollout contr
 Models predict in this process, and Envoy and its counters are simulated.
 """
 
+import io
+import json
 import threading
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import redirect_stderr, redirect_stdout
 from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from functools import lru_cache, partial
+from pathlib import Path
 from typing import Any, Final
 from uuid import uuid4
 
 import numpy as np
 import pyarrow as pa
 from numpy.typing import NDArray
+from sluice_base.environment import override_variables
 from sluice_components.predict.answers import Answers
-from sluice_components.predict.segments import SEGMENTS, append_segments
+from sluice_components.predict.job import LEDGER_URL, ModelChoice
+from sluice_components.predict.recorder import SEGMENTS, append_segments
+from sluice_components.register.signatures import SIGNING_KEY
+from sluice_components.registry import connect
 from sluice_core.api.modelmonitor import MonitorStatus
 from sluice_core.api.status import ModelDeploymentStatus, NotificationStatus
 from sluice_core.api.v1alpha1 import Spec
@@ -27,13 +35,14 @@ from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind, SummaryRecord, name_shadow_revision
 from sluice_ledger.records import Label, Prediction, Target, canonical_text
 from sluice_monitor.controller import MAX_POLLS_APART, ControllerSettings, MonitorController
+from sluice_monitor.retraining.launcher import TRAINER, Report, Request, Task
 from sluice_monitor.retraining.retrainer import Retrainer
-from sluice_operator.controller.intervals import PollIntervals
+from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.controller.notifier import Notifier
+from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.controller.workqueue import Key
-from sluice_operator.evidence.backtests import read_backtest
 from sluice_operator.evidence.by_metric import EvidenceByMetric
-from sluice_operator.evidence.comparison import compare_models
+from sluice_operator.evidence.comparison import compare_models, read_backtest
 from sluice_operator.evidence.envoy import EnvoyEvidence
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.kube.folder import FolderApiServer
@@ -46,11 +55,14 @@ from sluice_operator.simulation.world import World
 from sluice_package.package import ModelPackage
 from sluice_package.reference import CONFIDENCE, PREDICTION
 from sluice_package.segments import read_segments
+from sluice_pipelines.module_runner import ModuleRunner
+from sluice_pipelines.settings import STEPS
 from typing_extensions import override
 
-from sluice.services.backtest.run import build_interface
-from sluice.services.installation.model_registry import WorkspaceRegistry, build_resolver
-from sluice.services.rehearse.history.launcher import InlineLauncher
+from sluice.services.backtest.result import BacktestResult
+from sluice.services.backtest.run import BacktestOptions, Place, build_interface, run_backtest
+from sluice.services.backtest.worker import report_backtest
+from sluice.services.installation.registry import WorkspaceRegistry, build_resolver, tracking_uri
 from sluice.services.rehearse.history.table import History, Model
 
 DAY: Final = timedelta(days=1)
@@ -60,6 +72,79 @@ METRICS: Final = frozenset({*EnvoyEvidence.METRICS, *LedgerEvidence.METRICS})
 _LOADED_MODELS: Final = 6
 _AT_REST: Final = frozenset({Phase.HEALTHY, Phase.ROLLED_BACK})
 Rows = NDArray[np.intp]
+
+
+@dataclass(kw_only=True)
+class InlineLauncher:
+    """A `Launcher` whose tasks take no simulated time."""
+
+    project: Path
+    workspace: Path
+    ledger: Ledger
+    clock: Callable[[], datetime]
+    export: Callable[[], None]
+    """Writes the project's source as it is now."""
+    first_model: str = ""
+    trained: list[tuple[datetime, Report]] = field(default_factory=list)
+    """The result of each training run that the monitor has started."""
+    reports: dict[str, Report] = field(default_factory=dict)
+    started: int = 0
+
+    @property
+    def registry(self) -> str:
+        """The tracking URI of the workspace."""
+        return tracking_uri(self.workspace)
+
+    def train(self, request: Request, project: Path | None = None) -> Report:
+        """Run a training or a check on the current table."""
+        self.export()
+        runner = ModuleRunner(None, {})
+        runner.inline_steps = frozenset(STEPS)
+        self.workspace.mkdir(exist_ok=True)
+        connect(self.registry)  # otherwise a second process would create the registry too
+        file, unseen = project or self.project, io.StringIO()
+        options = TrainingOptions(file=file, workspace=self.workspace, runner=runner)
+        # A simulated run must stay out of the real audit log, and must not sign its model.
+        hidden = override_variables({LEDGER_URL: None, SIGNING_KEY: None})
+        with hidden, redirect_stdout(unseen), redirect_stderr(unseen):
+            return carry_out(request, options)
+
+    def start(self, task: Task) -> str:
+        """See `Launcher`."""
+        request = task.request
+        if request.name not in self.reports:
+            self.started += 1
+            backtest = partial(self._backtest, request)
+            report = report_backtest(backtest) if request.backtest else self.train(request)
+            self.reports[request.name] = report
+            if not request.is_check:
+                self.trained.append((self.clock(), report))
+        return request.name
+
+    def _backtest(self, request: Request) -> BacktestResult:
+        self.export()
+        body = json.loads(request.backtest)
+        place = Place(
+            body=body,
+            spec=Spec.model_validate(body["spec"]),
+            registry=self.registry,
+            ledger=self.ledger,
+            actor=TRAINER,
+            now=self.clock(),
+        )
+        model = ModelChoice(uri=body["status"]["candidate"]["uri"])
+        return run_backtest(place, model, BacktestOptions(project=self.project), lambda *_: None)
+
+    def poll(self, _namespace: str, name: str, /) -> Report | None:
+        """See `Launcher`."""
+        return self.reports.get(name)
+
+    def release(self, name: str) -> None:
+        """See `Launcher`."""
+        self.reports.pop(name, None)
+
+    def close(self) -> None:
+        """See `Launcher`."""
 
 
 @dataclass(slots=True, kw_only=True)

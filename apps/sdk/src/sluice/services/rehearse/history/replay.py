@@ -14,17 +14,21 @@ from importlib import import_module
 from io import BytesIO
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Final
+from typing import Any, Final
 
 import pyarrow.parquet as pq
+import yaml
 from sluice_base.text import Text
 from sluice_components.environment import digest_json, source_digest
 from sluice_components.errors import DataError
+from sluice_components.ingest.source_file import join_address
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.load import load_project
+from sluice_components.project.metrics import ServingMetric
 from sluice_components.project.source import Source
 from sluice_components.workspace import lock_workspace
-from sluice_core.api.load import load
+from sluice_core.api.load import load, parse
+from sluice_core.api.metric import Metric
 from sluice_core.api.retraining import AUTO_SCHEDULE
 from sluice_core.api.scalars import format_with_days
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -48,15 +52,15 @@ from sluice.services.messages.notices import Listener, inform, listen
 from sluice.services.policy.label_options import parse_policy_options
 from sluice.services.policy.retraining_draft import RetrainedProject
 from sluice.services.project import parse_source, write_draft
-from sluice.services.rehearse.history import files
 from sluice.services.rehearse.history.installation import (
     DAY,
     LONG_STEP,
+    METRICS,
+    InlineLauncher,
     Installation,
     Served,
     State,
 )
-from sluice.services.rehearse.history.launcher import InlineLauncher
 from sluice.services.rehearse.history.report import HistoryReport, build_report
 from sluice.services.rehearse.history.table import History
 from sluice.services.rehearse.policy import Policy
@@ -69,6 +73,15 @@ LONGEST_GAP: Final = 365 * DAY
 """A longer gap is probably a wrong date, and would take hours to play."""
 SAVE_DAYS: Final = 14
 """The simulated days between two checkpoints."""
+
+CELL_KEYS: Final = {"decimal", "thousands", "dates", "last_year", "missing", "timezone"}
+"""The keys of a source that still apply after its rows are written as Parquet."""
+TABLE: Final = "rows.parquet"
+_PLAYED: Final = METRICS - {Metric.BUSINESS_KPI, Metric.FEATURE_SKEW}
+_NOT_SIMULATED: Final = (
+    *("backend", "access", "stream", "notifications", "governance", "autoscaling"),
+    *("gateTemplates", "recording", "suspend"),
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -170,7 +183,7 @@ class Replay:
             self._run_until(min(self.world.now + LONG_STEP / 4, end))
         if self.find_due_time() < self.world.now:
             file = self.folder / "always.yaml"
-            uri = files.copy_without_checks(load_project(self.launcher.project), file)
+            uri = copy_without_checks(load_project(self.launcher.project), file)
             self._switch(self.world.now, self.launcher.train(Request(uri=uri), file).model)
         self._run_until(end)
         progress.day += 1
@@ -189,7 +202,7 @@ class Replay:
         """Write the table that training reads, which has the rows whose labels have arrived."""
         known = self.history.select_known(self.world.now.timestamp())
         if len(known) != self._exported:
-            pq.write_table(known, self.folder / files.TABLE)
+            pq.write_table(known, self.folder / TABLE)
             self._exported = len(known)
 
     def find_due_time(self) -> datetime:
@@ -242,8 +255,8 @@ class Replay:
         )
         source = parse_source({"path": options.history}, Path()).model_copy(update={"path": path})
         if project:
-            files.check_views(project, self._delay)
-            keys = files.CELL_KEYS & project.source.model_fields_set
+            check_views(project, self._delay)
+            keys = CELL_KEYS & project.source.model_fields_set
             source = source.model_copy(update={key: getattr(project.source, key) for key in keys})
         self.history = self.open_history(stack, source, target)
         return project
@@ -294,9 +307,9 @@ class Replay:
         file, manifest = self.launcher.project, self.folder / "deployment.yaml"
         self.export()
         if project:
-            files.copy_project(project, self._base, self.history.source, file)
+            copy_project(project, self._base, self.history.source, file)
         else:
-            source = {"path": str(self.folder / files.TABLE)}
+            source = {"path": str(self.folder / TABLE)}
             write_draft("model", file, source, self.history.target, time=self._time)
             if self._delay:  # before the first training, so that one validation is enough
                 with file.open("a", encoding="utf-8") as text:
@@ -328,7 +341,7 @@ class Replay:
 
     def _read_deployment(self) -> ModelDeployment:
         if policy := self.options.policy:
-            return files.adapt_deployment(policy, self._read_uri(), self.launcher.project)
+            return adapt_deployment(policy, self._read_uri(), self.launcher.project)
         return load(self.folder / "deployment.yaml")
 
     def _claim_folder(self, project: Project | None, start: datetime) -> None:
@@ -406,3 +419,76 @@ def _hide_logs() -> Iterator[None]:
         for logger in loggers:
             logger.removeHandler(handler)
             logger.propagate = True
+
+
+def copy_project(project: Project, base: Path, history: Source, file: Path) -> None:
+    """Write a project that trains on `TABLE` beside it."""
+    document = as_parameter(project)
+    for other in (*document.get("joins", ()), *document.get("views", ())):
+        if other["source"] == document["source"]:
+            other["source"] = as_parameter(history)
+        elif "query" not in other["source"] or "://" not in other["source"]["path"]:
+            other["source"]["path"] = join_address(base.absolute(), other["source"]["path"])
+    document["source"] = {"path": TABLE} | history.model_dump(
+        mode="json", include=CELL_KEYS, exclude_unset=True
+    )
+    document.get("quality", {}).pop("freshness", None)  # it uses the real clock
+    rules = document.get("acceptance", ())
+    document["acceptance"] = [one for one in rules if one["metric"] not in {*ServingMetric}]
+    if function := project.features.function:
+        file.with_name(function.file).write_text(function.source, encoding="utf-8")
+        document["features"]["function"] = function.name
+    _write(file, document, "reviewed", "serving_test", "engine")
+
+
+def copy_without_checks(project: Project, file: Path) -> str:
+    """Write a project that registers every model that it trains, and return its model URI."""
+    name = "always" if project.registered_name != "always" else "ungated"
+    document = as_parameter(project) | {"register": {"name": name, "alias": "newest"}}
+    _write(file, document, "acceptance", "champion", "checks")
+    return f"models:/{name}@newest"
+
+
+def _write(file: Path, document: dict[str, Any], *omitted: str) -> None:
+    kept = {key: value for key, value in document.items() if key not in omitted}
+    file.write_text(yaml.safe_dump(kept, sort_keys=False), encoding="utf-8")
+
+
+def check_views(project: Project, label_delay: timedelta) -> None:
+    """Raise `SpecError` if a feature view would show a label before it arrives."""
+    target = project.target.column
+    for view in project.views:
+        used = {*view.latest, *view.where}
+        for one in view.aggregates:
+            used |= {one.count or "", one.sum or "", one.mean or "", one.min or "", one.max or ""}
+            used |= set(one.where)
+        if target in used and not view.known_at and (view.delay or timedelta()) < label_delay:
+            raise SpecError(
+                f"the view {view.name!r} would use {target!r} before its labels arrive",
+                hint="set its `delay` to at least the label delay",
+                code="ConflictingArguments",
+            )
+
+
+def adapt_deployment(policy: Policy, uri: str, project: Path) -> ModelDeployment:
+    """Return a deployment that follows the versions of a project, and backtests on its source.
+
+    Raises:
+        SpecError: A gate needs data that a history does not have.
+    """
+    for gate in (one for one in policy.spec.gates if one.metric not in _PLAYED):
+        raise SpecError(
+            f"the gate {gate.name} uses {gate.metric}, for which a history has no data",
+            hint="rehearse a copy of the deployment without this gate",
+            code="UnsupportedMetric",
+        )
+    document = policy.deployment.to_dict()
+    spec = {key: one for key, one in document["spec"].items() if key not in _NOT_SIMULATED}
+    if policy.deployment.spec.gate_templates:
+        spec["gates"] = policy.spec.to_dict()["gates"]
+    spec["model"] = {"uri": uri}
+    spec["retraining"] = spec.get("retraining", {}) | {"project": str(project), "cronJob": None}
+    for step in spec["strategy"].get("steps", ()):
+        for key in ("source", "query", "label", "cronJob"):  # another table has future labels
+            step.get("backtest", {}).pop(key, None)
+    return parse(document | {"metadata": {"name": policy.deployment.metadata.name}, "spec": spec})

@@ -1,1 +1,0 @@
-"""Masks the IDs of subjects in reasons and notes, or names the places that keep them."""
