@@ -1,11 +1,12 @@
-"""Which Pod reaches which service of a default installation, with NetworkPolicies enforced."""
+"""A default installation with NetworkPolicies enforced: the demo, and which Pod reaches what."""
 
 import pytest
 import yaml
 from support.eventually import eventually
 from support.house import version
-from support.stack.add_ons import enforcing_policies
+from support.stack.add_ons import empty_cluster, enforcing_policies
 from support.stack.backends import install_cluster
+from support.stack.demo import install_quickstart, play_demo
 from support.stack.image_pod import Container, Pod, kubectl
 from support.stack.installation import NAMESPACE, RUNS
 from support.stack.objects import list_objects
@@ -15,6 +16,18 @@ pytestmark = pytest.mark.timeout(1500)
 OPEN = {"gateway"}
 WITH_CREDENTIALS = {"ledger", "object-store"}
 WITHOUT_CREDENTIALS = {"mlflow", "prometheus", "alertmanager", "envoy routes"}
+
+
+@pytest.mark.parametrize("backend", ["SeldonV2", "Kubernetes"])
+def test_the_demo_passes(kubeconfig, tmp_path, backend):
+    """Comes first, because the other tests share an installation."""
+    kubectl("create", "namespace", NAMESPACE)
+    kubectl("apply", "-n", NAMESPACE, "-f", "-", stdin=DOUBLE_CALLS)
+    try:
+        with enforcing_policies(kubeconfig):
+            play_demo(install_quickstart(backend), tmp_path)
+    finally:
+        empty_cluster()
 
 
 @pytest.fixture(scope="module")
