@@ -1,9 +1,11 @@
-"""Upgrade a running installation of commit e9cc3a21 during a canary, under load.
+"""Upgrade a running installation of commit 093ff8c80 during a canary, under load.
 
 `python tools/bench/stack/upgrade.py`
 
-Needs the test node with the images of `make parts`. The earlier charts, images and model packages
-are built from Git. Set `SLUICE_STACK_SELDON=2.6.0`, with the requirements of `seldon.py`, because
+Follows docs/operations/upgrade.md, with NetworkPolicies enforced. Needs the test node with the
+images of `make parts`, and `tools/node/node build network-policies`. The earlier charts, images and
+model packages are built from Git.
+Set `SLUICE_STACK_SELDON=2.6.0`, with the requirements of `seldon.py`, because
 the double of Seldon does not replace the Pods of a changed Server.
 Writes build/bench/upgrade-RELEASE.json, and exits with 1 if a claim does not hold.
 """
@@ -25,7 +27,8 @@ from support.gateway.users import VALUES, Users  # type: ignore[import-not-found
 from support.house import ROOT  # type: ignore[import-not-found]
 from support.local.packages import COMMON, RARE  # type: ignore[import-not-found]
 from support.nodes.load import RATE, Load  # type: ignore[import-not-found]
-from support.nodes.site import Site  # type: ignore[import-not-found]
+from support.nodes.site import SERVERS, Site  # type: ignore[import-not-found]
+from support.stack.add_ons import enforcing_policies  # type: ignore[import-not-found]
 from support.stack.image_pod import NODE, kubectl  # type: ignore[import-not-found]
 from support.stack.installation import (  # type: ignore[import-not-found]
     NAMESPACE,
@@ -39,7 +42,7 @@ from support.stack.packages import Shelf  # type: ignore[import-not-found]
 from support.stack.rollout import Deployment  # type: ignore[import-not-found]
 from support.stack.training import BUCKET, Trainer  # type: ignore[import-not-found]
 
-COMMIT = "e9cc3a21"
+COMMIT = "093ff8c80"
 NAME = "upgraded"
 IMAGES = {
     "operator": ("operator", "operator.image"),
@@ -50,6 +53,18 @@ IMAGES = {
 }
 """The folder of each image's Dockerfile in that commit, and the Helm value that selects it."""
 SETTINGS = "--set=" + ",".join((*VALUES, "seldon.server.replicas=3", "seldon.gateway.replicas=2"))
+EARLIER_CREDENTIALS = "--set=seldon.packages.credentials.name=sluice-object-store"
+"""Keeps the model servers' store user until the object store knows the read-only one."""
+OUTSIDE_LABELS = {
+    "apiVersion": "networking.k8s.io/v1",
+    "kind": "NetworkPolicy",
+    "metadata": {"name": "outside-labels"},
+    "spec": {
+        "podSelector": {"matchLabels": {"app.kubernetes.io/name": "ledger"}},
+        "ingress": [{"from": [{"ipBlock": {"cidr": "192.168.0.0/16"}}]}],
+    },
+}
+"""Lets this machine send labels to the ledger's NodePort."""
 WRITE_PACKAGES = """
 import pathlib, sys, types
 from support.stack import packages as stack_packages
@@ -70,7 +85,8 @@ def main() -> int:
         stack = Stack(kubeconfig=kubeconfig_in(folder))
         make_room()
         try:
-            claims, figures = play(Shelf(trainer=Trainer(stack=stack, folder=folder)), earlier)
+            with enforcing_policies(stack.kubeconfig):
+                claims, figures = play(Shelf(trainer=Trainer(stack=stack, folder=folder)), earlier)
         finally:
             take_away()
     release = os.environ.get(REAL_SELDON, "double")
@@ -84,6 +100,7 @@ def play(shelf: Shelf, earlier: Path) -> tuple[dict[str, bool], dict[str, Any]]:
     stack.install(
         SETTINGS, *tags, f"--set=object-store.buckets.image.tag={COMMIT}", checkout=earlier
     )
+    stack.apply(OUTSIDE_LABELS)
     site.await_replicas()
     stable, candidate = upload_earlier_packages(earlier, shelf)
     apply(stack, stable).await_phase("Healthy", stable)
@@ -95,6 +112,7 @@ def play(shelf: Shelf, earlier: Path) -> tuple[dict[str, bool], dict[str, Any]]:
         load = Load(stack=stack, users=users, ledger=ledger)
         with load.running():
             claims = dict(print_claims(upgrade(site, candidate)))
+            claims |= print_claims(isolate(stack, shelf))
         figures = load.summarize()
         print(json.dumps(figures, indent=1), flush=True)
         lost = ("failed requests", "lost labels", "lost predictions")
@@ -111,6 +129,7 @@ def build_earlier_release(folder: Path) -> Path:
     for image, (place, _) in IMAGES.items():
         reference, dockerfile = f"sluice-{image}:{COMMIT}", folder / place / "Dockerfile"
         subprocess.run([NODE, "image", folder, reference, "-f", dockerfile], check=True)
+    subprocess.run([folder / "tests/images/stand-ins/build", "envoy"], check=True)  # the gateway
     return folder
 
 
@@ -147,8 +166,12 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
     credentials = read_credentials(stack)
     yield "the earlier images run", count_earlier_containers() > 0
     with stack.timed("upgrade"):
-        stack.install(SETTINGS)
+        stack.install(SETTINGS, EARLIER_CREDENTIALS)
         eventually(lambda: count_earlier_containers() == 0, within=900, every=2.0)
+        site.await_replicas()
+    with stack.timed("read-only user"):
+        stack.install(SETTINGS)
+        eventually(lambda: read_store_secrets() == {"sluice-object-store-reader"}, 600, 2.0)
         site.await_replicas()
     with stack.timed("routes verified"):  # the status may have no observed weight yet
         after = eventually(lambda: read_verified(deployment), within=60, every=1.0)
@@ -166,6 +189,20 @@ def upgrade(site: Site, candidate: str) -> Iterator[tuple[str, bool]]:
     yield "the doctor finds no failure", run(stack, "doctor")
 
 
+def isolate(stack: Stack, shelf: Shelf) -> Iterator[tuple[str, bool]]:
+    """Adopt the new default isolation, and promote a model on its own Server."""
+    patch = json.dumps({"spec": {"backend": {"isolation": "Auto"}}})
+    kubectl("patch", "modeldeployment", NAME, "-n", NAMESPACE, "--type=merge", "--patch", patch)
+    uri = shelf.lay("later")
+    deployment = Deployment(stack=stack, name=NAME, replicas=2)
+    deployment.apply(uri)
+    name = deployment.await_phase("Healthy", uri, within=600)["stable"]["name"]
+    yield (
+        "the next model has its own Server",
+        stack.get("model", name)["spec"]["server"] != "sluice",
+    )
+
+
 def roll_back(stack: Stack, shelf: Shelf, users: Users) -> Iterator[tuple[str, bool]]:
     """Roll out a model that fails on the users' requests."""
     uri = shelf.lay("narrow", regions=(COMMON, "b"))
@@ -175,6 +212,9 @@ def roll_back(stack: Stack, shelf: Shelf, users: Users) -> Iterator[tuple[str, b
         deployment.apply(uri)
         status = deployment.await_phase("RolledBack", uri)
     yield "a bad candidate is rolled back", status["stable"]["name"] == stable
+    label = f"--selector=seldon-server-name={status['history'][-1]['revision']['name']}"
+    claims = ("get", "pvc", label, "-n", NAMESPACE, "-o=name")
+    yield "its volumes are deleted", eventually(lambda: not kubectl(*claims), 180, 2.0)
 
 
 def read_credentials(stack: Stack) -> set[tuple[str, str, str]]:
@@ -185,6 +225,12 @@ def read_credentials(stack: Stack) -> set[tuple[str, str, str]]:
         for key, value in stack.secret(name).items()
         if not key.startswith("tokens")
     }
+
+
+def read_store_secrets() -> set[str]:
+    """Return the Secrets from which the Pods of the model servers get their store user."""
+    names = "-o=jsonpath={..containers[?(@.name=='rclone')].env[*].valueFrom.secretKeyRef.name}"
+    return set(kubectl("get", "pods", "-n", NAMESPACE, "-l", SERVERS, names).split())
 
 
 def read_verified(deployment: Deployment) -> dict[str, Any] | None:
