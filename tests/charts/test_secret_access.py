@@ -251,3 +251,25 @@ def test_a_step_writes_only_its_own_result(control_plane, namespace):
         assert create("run-x-111", headers={}).is_success
         assert "another Pod" in change("run-x-111").text
     assert control_plane.kubectl("delete", "-f", "-", stdin=text).returncode == 0
+
+
+def test_the_operator_deletes_only_the_volume_claims_of_seldon_servers(control_plane, namespace):
+    names = {f"{namespace}-sluice-operator", f"{namespace}-sluice-operator-claims"}
+    applied = [
+        one
+        for one in rendered(profile("kind"), namespace)
+        if one["metadata"]["name"] in names or one["kind"] == "ServiceAccount"
+    ]
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    claim = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": spec}
+    for name, labels in {"database": {}, "models": {"seldon-server-name": "churn"}}.items():
+        applied += [claim | {"metadata": {"name": name, "namespace": namespace, "labels": labels}}]
+    done = control_plane.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(applied))
+    assert done.returncode == 0, done.stderr
+
+    operator = control_plane.kubeconfig_for_service_account(namespace, "sluice-operator")
+    with control_plane.client(operator) as client:
+        claims = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
+        delete = partial(client.delete, params={"dryRun": "All"})
+        eventually(lambda: "of Seldon Servers" in delete(f"{claims}/database").text, within=30)
+        assert delete(f"{claims}/models").is_success
