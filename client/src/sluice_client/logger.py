@@ -1,8 +1,4 @@
-"""Logs the predictions of models that an application serves itself.
-
-The work runs in a thread that the interpreter's wakeup pipe alerts. A handler alone would not
-run if the signal arrived just before a blocking call, and the pool would wait forever.
-"""
+"""Logs the predictions of models that an application serves itself."""
 
 import atexit
 import logging
@@ -391,7 +387,11 @@ if hasattr(os, "register_at_fork"):
 
 
 def _call_on_termination(finish: Callable[[], None]) -> None:
-    """Call `finish` before SIGTERM ends a worker, unless the application handles signals itself."""
+    """Call `finish` before SIGTERM ends a worker, unless the application handles signals itself.
+
+    The work runs in a thread that the interpreter's wakeup pipe alerts. A handler alone would not
+    run if the signal arrived just before a blocking call, and the pool would wait forever.
+    """
     module = sys.modules.get("multiprocessing")
     if (
         os.name == "posix"

@@ -1,4 +1,4 @@
-"""The errors of the components, grouped by what must be fixed.
+"""The errors of the components, grouped by what must be fixed, and problems in a project file.
 
 ComponentError
 ├─ ProjectError        the project file must be edited

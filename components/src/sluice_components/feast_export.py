@@ -56,7 +56,10 @@ _NUMBER: Final = r"^[+-]?[\d_]+$"
 
 
 class ExportScreen:
-    """Leaves out the events that training does, and the keys that `sluice erase` deletes."""
+    """Leaves out the events that training does, and the keys that `sluice erase` deletes.
+
+    Unlike a fill, it changes no store.
+    """
 
     def __init__(self, project: Project, listed: ErasureList, store: OnlineStore | None) -> None:
         """Take the erasure list, and the store that knows the forgotten entities."""

@@ -1,4 +1,4 @@
-"""Completes a stated objective with the facts of a model and its data."""
+"""Completes a stated objective from a model and its data, and converts it for the judge."""
 
 from collections.abc import Mapping
 from dataclasses import fields, replace

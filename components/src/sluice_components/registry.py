@@ -1,8 +1,4 @@
-"""The model registry client, through which all stages and the CLI access MLflow.
-
-MLflow stores absolute paths. A store counts as moved if the artifacts next to it belong to its own
-runs, but its experiments point to another directory.
-"""
+"""The model registry client, through which all stages and the CLI access MLflow."""
 
 import contextlib
 import logging
@@ -318,6 +314,9 @@ def update_paths(database: sqlite3.Connection, store: Path) -> None:
     """Rewrite paths under the store's former location to its current one.
 
     A run that exists only in the former location keeps its path.
+
+    MLflow stores absolute paths. A store counts as moved if the artifacts next to it belong to its
+    own runs, but its experiments point to another directory.
 
     Raises:
         sqlite3.Error: The store cannot be read or written.

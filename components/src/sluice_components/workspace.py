@@ -1,4 +1,4 @@
-"""The workspace directory, which holds all outputs of local training."""
+"""The workspace directory, which holds all outputs of local training and can be moved or copied."""
 
 # ruff: noqa: PTH110, PTH112 - `Path` raises an error for the folder of another user
 

@@ -1,4 +1,4 @@
-"""Compile a graph to a Kubeflow pipeline."""
+"""Compile a graph to a Kubeflow pipeline, and configure its steps for a cluster."""
 
 import inspect
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,7 @@
-"""The command group class, which controls how commands are parsed and how `--help` lists them."""
+"""The command group class, which controls how commands are parsed and how `--help` lists them.
+
+Help starts with the commands and options that most users need.
+"""
 
 from collections.abc import Iterator, Mapping
 from copy import copy

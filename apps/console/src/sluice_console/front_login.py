@@ -1,4 +1,7 @@
-"""Establishes the user of a request from the ID token that the front forwards."""
+"""Establishes the user of a request from the ID token that the front forwards.
+
+If the API server cannot verify ID tokens, the console verifies them and impersonates the user.
+"""
 
 import base64
 import json

@@ -1,4 +1,4 @@
-"""Renders the console's templates."""
+"""Renders the console's templates, and replaces the commands in messages with buttons and tabs."""
 
 import hashlib
 import re

@@ -1,7 +1,4 @@
-"""Runs the console on loopback, in a thread of this process.
-
-A labeller needs a token of the ledger, but no access to the deployment.
-"""
+"""Runs the console, or only its review screen, on loopback in a thread of this process."""
 
 import errno
 import gc
@@ -98,6 +95,9 @@ def serve_labelling(
     queue: ReviewQueue, name: str, by: str, port: int, on_saved: Callable[[str], None]
 ) -> Iterator[str]:
     """Serve a deployment's queue during the block, and yield the address with its secret.
+
+    `sluice review label` serves only this screen. A labeller needs a token of the ledger, but no
+    access to the deployment.
 
     Args:
         queue: The open queue.

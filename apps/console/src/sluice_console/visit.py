@@ -1,7 +1,4 @@
-"""What a screen needs from a request: the user's rights, the submitted form, and the templates.
-
-A read that takes too long continues, and the next refresh of the same page shows its result.
-"""
+"""What a screen needs from a request: the user's rights, the submitted form, and the templates."""
 
 import secrets
 import time
@@ -61,6 +58,9 @@ _lock: Final = Lock()
 
 class PageReads:
     """The reads of one request. Check the user's rights first, and read each service only once.
+
+    Reads run in the background, so that a slow service does not delay a page. A read that takes too
+    long continues, and the next refresh of the same page shows its result.
 
     Args:
         page: Identifies the user and the address. Requests for the same page share their reads.

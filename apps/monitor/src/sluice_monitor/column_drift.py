@@ -4,9 +4,9 @@ Every time span (stretch) that ends now is compared with the training data, so a
 detected in few rows and a small one in many. Performs no I/O. See
 docs/internals/monitoring-statistics.md for the rationale.
 
-If each user sends ten rows, blocks differ more than independent rows would. If the same customers
-are scored every night, they differ less. The estimate is a median, so a sudden change does not
-affect it.
+`Dispersion` estimates the effective sample size from adjacent blocks of rows. If each user sends
+ten rows, blocks differ more than independent rows would. If the same customers are scored every
+night, they differ less. The estimate is a median, so a sudden change does not affect it.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,7 @@
-"""Detects input drift, prediction drift and rejected rows for one model. Performs no I/O."""
+"""Detects input drift, prediction drift and rejected rows for one model. Performs no I/O.
+
+Drift that cannot affect predictions is reported without an alarm.
+"""
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -1,8 +1,4 @@
-"""Decides when an incident opens, what it records and when it closes. Performs no I/O.
-
-One decay reaches more measures and segments as its labels arrive, and its estimate varies. Neither
-is news.
-"""
+"""Decides when an incident opens, what it records and when it closes. Performs no I/O."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -392,7 +388,11 @@ def _get_sizes(alarm: Finding) -> dict[str, float]:
 
 
 def _has_further_decay(status: IncidentStatus, found: Assessment, now: datetime) -> bool:
-    """Return whether the labels show something clearly worse than the reported decay."""
+    """Return whether the labels show something clearly worse than the reported decay.
+
+    One decay reaches more measures and segments as its labels arrive, and its estimate varies.
+    Neither is news.
+    """
     age = _find_age(status, now)
     return age is not None and any(
         (age > ONSET and _is_worse(one, status, is_separate=age > SEPARATE))

@@ -323,7 +323,10 @@ def _merge_windows(summaries: Iterable[Summary]) -> Iterator[Summary]:
 
 
 class DiagnosisReader:
-    """Explains the alarms of one revision. `add_to` may raise a `StoreError`."""
+    """Explains the alarms of one revision. `add_to` may raise a `StoreError`.
+
+    The rows are read again each time, and never stored.
+    """
 
     def __init__(self, ledger: Ledger, name: str, state: MonitorState) -> None:
         self._ledger, self._name, self._state = ledger, name, state

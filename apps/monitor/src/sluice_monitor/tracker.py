@@ -1,7 +1,4 @@
-"""Updates a deployment's state from the ledger, and stores checkpoints in the ledger.
-
-Each has a checkpoint of its own, which is in memory only while its labels are arriving.
-"""
+"""Updates a deployment's state from the ledger, and stores checkpoints in the ledger."""
 
 from collections.abc import Sequence
 from datetime import datetime, timedelta
@@ -148,7 +145,11 @@ def _prepare_logs(state: MonitorState, server: Server) -> MonitorState:
 
 
 class EarlierReader:
-    """Keeps `MonitorState.earlier` up to date. Any method may raise a `LedgerError`."""
+    """Keeps `MonitorState.earlier` up to date. Any method may raise a `LedgerError`.
+
+    It continues to read the labels of revisions that are no longer stable. Each has a checkpoint of
+    its own, which is in memory only while its labels are arriving.
+    """
 
     def __init__(self, ledger: Ledger, deployment: Deployment) -> None:
         self._ledger, self._deployment = ledger, deployment

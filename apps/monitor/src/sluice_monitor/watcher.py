@@ -1,4 +1,7 @@
-"""Keeps the findings of one deployment up to date, and handles ledger failures."""
+"""Keeps the findings of one deployment up to date, and handles ledger failures.
+
+Checks are scheduled by how fast the deployment's rows arrive and change.
+"""
 
 import logging
 from collections.abc import Mapping

@@ -1,10 +1,12 @@
 """Stores the recent history of one column in bounded memory, and learns its cycles. No I/O.
 
-Source: Datar, Gionis, Indyk, Motwani, Maintaining stream statistics over sliding windows (2002).
+Older windows hold more rows. Source: Datar, Gionis, Indyk, Motwani, Maintaining stream statistics
+over sliding windows (2002).
 
-Training data mixes all hours and days, so a cyclic share swings to both sides of its training
-value. A fault or a trend stays on one side. Swings therefore count as usual only in a column with
-proven deviations on both sides, and each swing counts only after it has reversed.
+`Cycles` learns the cycles in live traffic that the package does not describe. Training data mixes
+all hours and days, so a cyclic share swings to both sides of its training value. A fault or a trend
+stays on one side. Swings therefore count as usual only in a column with proven deviations on both
+sides, and each swing counts only after it has reversed.
 """
 
 from collections.abc import Sequence

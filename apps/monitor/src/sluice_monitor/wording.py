@@ -1,4 +1,7 @@
-"""The wording of the monitor's messages about a model and its baseline."""
+"""The wording of the monitor's messages about drift and about a model's baseline.
+
+A baseline is a package, a sample or the first logs.
+"""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,7 @@
-"""What a stream process is to do: its settings, and the ModelDeployment that it follows."""
+"""What a stream process is to do: its settings, and the ModelDeployment that it follows.
+
+The settings come from `SLUICE_STREAM_*` and a few shared variables.
+"""
 
 import json
 import logging

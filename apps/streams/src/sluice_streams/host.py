@@ -1,4 +1,7 @@
-"""Runs the workers that `spec.stream` requires, and restarts them when it changes."""
+"""Runs the workers that `spec.stream` requires, and restarts them when it changes.
+
+`/metrics`, `/status` and `/healthz` share one port.
+"""
 
 import faulthandler
 import gc

@@ -1,4 +1,7 @@
-"""Reads one topic in a consumer group, in batches, and reports its lag and what happens to it."""
+"""Reads one topic in a consumer group, in batches, and reports its lag and what happens to it.
+
+A value from Kafka Connect or Debezium is unwrapped to its row.
+"""
 
 import hashlib
 import os

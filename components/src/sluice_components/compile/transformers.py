@@ -52,7 +52,10 @@ _PROBED_WORDS: Final = 40
 
 
 def _convert_words(graph: Graph, step: Any, features: Features) -> Features:
-    """Convert a unigram CountVectorizer or TfidfVectorizer."""
+    """Convert a unigram CountVectorizer or TfidfVectorizer.
+
+    Word counts and TF-IDF weights are sparse doubles. The session tokenizes the texts.
+    """
     for name in _FIXED:
         if getattr(step, name) != getattr(CountVectorizer(), name):
             raise NotCompiledError(

@@ -3,13 +3,6 @@
 A row exactly on a split follows the original's branch only if both compare the same numbers:
 doubles for histogram gradient boosting and LightGBM, and inputs rounded to 32 bits for
 scikit-learn's other trees and for XGBoost.
-
-A TreeEnsemble leaf holds one number, but a forest's leaf holds one per class. The trees therefore
-output leaf indices, whose values are then looked up. The operator is a third faster with one sum
-over a few trees, which fit in the cache, than with one output for each of many trees. A few trees
-therefore share one double, each using its own bits.
-
-A small forest with two classes needs no lookup, because one class is the complement of the other.
 """
 
 from collections.abc import Callable, Sequence
@@ -214,7 +207,17 @@ def _add_trees(graph: Graph, trees: Sequence[Tree], matrix: str, dtype: Any = np
 
 
 def add_votes(graph: Graph, trees: Sequence[Tree], matrix: str) -> str:
-    """Return the sum of the leaf values of all trees for each row of a matrix of doubles."""
+    """Return the sum of the leaf values of all trees for each row of a matrix of doubles.
+
+    Class votes are added one by one, as in scikit-learn. A TreeEnsemble leaf holds one number, but
+    a forest's leaf holds one per class. The trees therefore output leaf indices, whose values are
+    then looked up. The operator is a third faster with one sum over a few trees, which fit in the
+    cache, than with one output for each of many trees. A few trees therefore share one double, each
+    using its own bits.
+
+    A small forest with two classes needs no lookup, because one class is the complement of the
+    other.
+    """
     classes = trees[0].value.shape[1]
     is_small = sum(len(one.left) for one in trees) <= _MAX_CACHED_NODES
     if classes == 2 and is_small and graph.cutoff is not None:  # noqa: PLR2004

@@ -1,8 +1,4 @@
-"""Reads a hold-out. The features of a large one stay on disk and are predicted in batches.
-
-`split` already separates the tables. This checks the data that training actually read, because
-metrics on training rows are meaningless.
-"""
+"""Reads a hold-out. The features of a large one stay on disk and are predicted in batches."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -70,6 +66,9 @@ def select_examples(
 def require_unseen_rows(train: LabelledRows, holdout: LabelledRows, trained_on: str) -> None:
     """Check that the hold-out and the training table have no row in common.
 
+    `split` already separates the tables. This checks the data that training actually read, because
+    metrics on training rows are meaningless.
+
     Args:
         train: The training rows.
         holdout: The rows for the evaluation.
@@ -105,7 +104,10 @@ def require_unseen_rows(train: LabelledRows, holdout: LabelledRows, trained_on: 
 def read_unlabelled_days(
     clean: Path | str, plan: SplitPlan, holdout: pd.DataFrame, timezone: str | None
 ) -> pd.DataFrame | None:
-    """Return such rows since the start of the hold-out, or a sample of them, or None."""
+    """Return the rows on days without any label since the hold-out began, a sample, or None.
+
+    The split leaves these rows out of the hold-out.
+    """
     if plan.time is None:
         return None
     dataset, target = Dataset.open(clean), plan.target.column

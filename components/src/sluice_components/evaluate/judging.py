@@ -1,4 +1,7 @@
-"""Judges a new model against the champion as a rollout would, by the champion's objective."""
+"""Judges a new model against the champion as a rollout would, by the champion's objective.
+
+Gross faults reject a model in training, even where a rollout would only pause or wait.
+"""
 
 from collections.abc import Container, Iterator
 from dataclasses import replace

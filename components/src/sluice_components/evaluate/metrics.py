@@ -1,11 +1,12 @@
 """The formulas of the metrics, used for both point estimates and confidence intervals.
 
-A metric is computed from the confusion matrix, as the mean of a per-row loss, or from the rows
-ranked by score. The ranking is computed once for all bootstrap draws. With more than two classes,
-precision, recall, F1, ROC AUC and average precision are one-vs-rest macro averages. With two, they
-refer to the second class. The values equal scikit-learn's.
+A classification metric is computed from the confusion matrix, as the mean of a per-row loss, or
+from the rows ranked by score. The ranking is computed once for all bootstrap draws. With more than
+two classes, precision, recall, F1, ROC AUC and average precision are one-vs-rest macro averages.
+With two, they refer to the second class.
 
-Some are means of a per-row loss, and the others need all rows. The values equal scikit-learn's.
+Some regression metrics are means of a per-row loss, and the others need all rows. The values of all
+metrics equal scikit-learn's.
 """
 
 from collections.abc import Callable, Container, Mapping

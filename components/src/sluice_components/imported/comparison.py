@@ -1,4 +1,7 @@
-"""Comparison of a sealed package's predictions with those of its source model."""
+"""Comparison of a sealed package's predictions with those of its source model.
+
+Different spellings of the same class match, such as `yes`, `True` and `1`.
+"""
 
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final

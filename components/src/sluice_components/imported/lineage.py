@@ -1,4 +1,7 @@
-"""Records the provenance of an imported model."""
+"""Records the provenance of an imported model.
+
+The training data is recorded so that a backtest can prove rows to be unseen.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace

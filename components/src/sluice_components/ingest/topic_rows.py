@@ -1,6 +1,6 @@
 """Turns Kafka records into rows, and those of a change topic into versions of rows.
 
-`materialize.topic_versions` applies the same rules to one batch at a time:
+These rules define the versions. `materialize.topic_job` applies them to one batch at a time:
 
 - The records of a key are in the order of their offsets. None is earlier than the one before it.
 - If a key has moved to another partition, the times order the records of both.

@@ -255,7 +255,10 @@ class _Last(NamedTuple):
 
 
 def _track_versions(copy: StreamCopy, batch: Events) -> tuple[pa.Table, dict[bytes, KeyedEvent]]:
-    """Return the versions that a batch begins or ends, and its `Batch.last_changes`."""
+    """Return the versions that a batch begins or ends, and its `Batch.last_changes`.
+
+    It applies the rules of `ingest.topic_rows`. The store has each row's last change.
+    """
     if not batch.changes:
         return batch.rows, {}
     tracker = _Tracker(copy, batch)

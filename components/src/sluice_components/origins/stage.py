@@ -1,4 +1,7 @@
-"""Validates a recipe at rolling origins, reusing those of earlier runs whose rows are unchanged."""
+"""Validates a recipe at rolling origins, reusing those of earlier runs whose rows are unchanged.
+
+A recipe is everything except the data that decides which model a project trains.
+"""
 
 import logging
 import math

@@ -243,7 +243,10 @@ def _limit_time(seconds: float) -> Iterator[None]:
 
 
 def _list_mismatches(files: Mapping[str, str], rows: pd.DataFrame) -> Iterator[tuple[str, str]]:
-    """Yield the problem and the remedy for each comparison of a column with its former text."""
+    """Yield the problem and the remedy for each comparison of a column with its former text.
+
+    Such a comparison never matches, because Sluice has parsed the text.
+    """
     modules = ((path, ast.parse(text)) for path, text in files.items() if path.endswith(".py"))
     for path, tree in modules:
         for place, name, values in _list_comparisons(tree):

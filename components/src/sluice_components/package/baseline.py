@@ -1,11 +1,6 @@
 """Checks and completes the baseline that the monitor compares a package's traffic with.
 
-After a shift within the hold-out, the evaluated fit is biased there and the final fit has learned
-the new level. The final fit is measured on its own training rows, where its errors are always too
-small. Only bias is therefore compared, never the size of the errors.
-
-Only a temporal split can contain a shift. Other splits draw their rows or groups at random, so any
-difference between the two parts is a sampling error.
+The baseline includes how inputs and predictions vary within the training rows.
 """
 
 from typing import Any, Final
@@ -45,6 +40,13 @@ def check_baseline(
     found: Evaluation, model: Any, project: Project, train: pd.DataFrame, holdout: pd.DataFrame
 ) -> HoldoutPerformance | None:
     """Return the hold-out performance, marked as outdated if the refit removed a clear bias.
+
+    After a shift within the hold-out, the evaluated fit is biased there and the final fit has
+    learned the new level. The final fit is measured on its own training rows, where its errors are
+    always too small. Only bias is therefore compared, never the size of the errors.
+
+    Only a temporal split can contain a shift. Other splits draw their rows or groups at random, so
+    any difference between the two parts is a sampling error.
 
     Args:
         found: The evaluation of the first fit.

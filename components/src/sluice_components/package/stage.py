@@ -351,7 +351,10 @@ def _require_empty_folder(folder: Path) -> None:
 
 
 def describe_views(project: Project) -> PackagedViews | None:
-    """Return the views that supply an input of the model, or None if no view does."""
+    """Return the views that supply an input of the model, or None if no view does.
+
+    The package records them, so that a changed feature changes its digest.
+    """
     views, keys = [], set[str]()
     for view, spec in zip(project.views, project.view_specs, strict=True):
         if used := tuple(name for name in view.names if name in project.features.names):

@@ -256,7 +256,10 @@ class BatchRecorder:
 
 
 class BatchInputRecorder:
-    """Samples and sends the rows of one batch."""
+    """Samples and sends the rows of one batch.
+
+    It stores inputs under `spec.recording`. A failure does not fail the batch.
+    """
 
     def __init__(self, ledger: InputStore, deployment: str, package: ModelPackage) -> None:
         """Read the deployment's policy."""

@@ -1,4 +1,7 @@
-"""Reads the code of the functions that a project file names, without running it."""
+"""Reads and validates the code of the functions that a project file names.
+
+The validation is static and does not run the code.
+"""
 
 import ast
 from collections.abc import Iterator

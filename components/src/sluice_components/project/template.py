@@ -1,4 +1,4 @@
-"""The project file that `sluice init` writes, with the field docstrings as comments."""
+"""The project file that `sluice init` writes, and its JSON Schema, from the field docstrings."""
 
 import textwrap
 from collections.abc import Iterator

@@ -1,8 +1,4 @@
-"""Registers a package: logs the run, stores the package and moves the alias.
-
-A package also records the git commit and the comparison with the champion. Both can change while
-the model does not: after a promotion, the same training run compares the model with itself.
-"""
+"""Registers a package: logs the run, stores the package and moves the alias."""
 
 import json
 import logging
@@ -300,7 +296,12 @@ def find_or_create_experiment(client: Any, location: RegistryLocation) -> str:
 
 
 def digest_model(package: ModelPackage) -> str:
-    """Return a digest of the model's files, data, code, parameters and environment."""
+    """Return a digest of the model's files, data, code, parameters and environment.
+
+    Unlike the package's digest, it recognizes a model that was deployed before. A package also
+    records the git commit and the comparison with the champion. Both can change while the model
+    does not: after a promotion, the same training run compares the model with itself.
+    """
     files = package.manifest.files
     kept = {path: files[path] for path in files if path not in {CARD, HISTORY, LINEAGE, METRICS}}
     return digest_json([kept, {**package.lineage, "code": package.lineage["code"]["digest"]}])

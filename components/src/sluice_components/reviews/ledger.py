@@ -1,4 +1,4 @@
-"""Reads reviewed rows from the ledger."""
+"""Reads reviewed rows and the labelled rows of `spec.recording` from the ledger."""
 
 import heapq
 import json

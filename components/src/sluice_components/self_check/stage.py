@@ -1,9 +1,4 @@
-"""Writes `check.json` into a package that is not sealed yet.
-
-Invariant: each column is sampled on its own, so no row describes a person. A rare value may be an
-identifier even if its column is not marked as personal, so it is masked or rounded. Invented texts
-have only frequent words.
-"""
+"""Writes `check.json` into a package that is not sealed yet."""
 
 import math
 import re
@@ -163,7 +158,14 @@ def _list_indirect(requirements: Iterable[str]) -> dict[str, str]:
 
 
 def build_rows(contract: Contract, profile: Profile, data: pd.DataFrame) -> list[dict[str, Any]]:
-    """Return the rows. The second half has missing values and unknown categories, if allowed."""
+    """Return the rows. The second half has missing values and unknown categories, if allowed.
+
+    The rows are synthetic and resemble the training data.
+
+    Invariant: each column is sampled on its own, so no row describes a person. A rare value may be
+    an identifier even if its column is not marked as personal, so it is masked or rounded. Invented
+    texts have only frequent words.
+    """
     columns = contract.input.columns
     count = min(ROWS, max(_FEWEST_ROWS, _MOST_CELLS // len(columns)))
     table = {}

@@ -1,9 +1,4 @@
-"""Runs SQL queries and Python functions on the workers of a Spark cluster.
-
-The server ends a response stream after 2 minutes, and abandons the job unless the client reattaches
-within 5 more (`spark.connect.execute.manager.detachedTimeout`). The client reattaches only when it
-has read the whole stream, which takes longer if each result is written to a slow target.
-"""
+"""Runs SQL queries and Python functions on the workers of a Spark cluster."""
 
 import errno
 import pickle
@@ -278,7 +273,13 @@ def _dump(value: Any, path: Path) -> None:
 
 
 def read_ahead(results: Iterable[Result]) -> Iterator[Result]:
-    """Yield the results, which a thread collects without a limit, and then raise their error."""
+    """Yield the results, which a thread collects without a limit, and then raise their error.
+
+    The server ends a response stream after 2 minutes, and abandons the job unless the client
+    reattaches within 5 more (`spark.connect.execute.manager.detachedTimeout`). The client
+    reattaches only when it has read the whole stream, which takes longer if each result is written
+    to a slow target.
+    """
     received = SimpleQueue[tuple[Result] | BaseException | None]()
     is_closed = threading.Event()
 

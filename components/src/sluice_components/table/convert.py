@@ -3,6 +3,8 @@
 Values are never guessed. A cell that is not clearly of the type is kept as text, so validation can
 quarantine its row and quote it. The format of numbers and dates is inferred from the whole column,
 with the source's settings as the fallback.
+
+Reading a number removes the currency or percent sign, which is the column's unit.
 """
 
 import re

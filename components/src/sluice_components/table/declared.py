@@ -1,7 +1,8 @@
 """The normalized type of a column, and what its source declares beyond the Arrow type.
 
-The declared type is an SQL type name in the metadata of the Arrow field. It lets a batch write a
-UUID as a UUID, and a date column as dates although `infinity` has turned it into text.
+Types are normalized because Arrow has three for text alone. The declared type is an SQL type name
+in the metadata of the Arrow field. It lets a batch write a UUID as a UUID, and a date column as
+dates although `infinity` has turned it into text.
 """
 
 import re

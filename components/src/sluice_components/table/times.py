@@ -1,4 +1,7 @@
-"""Converts the many forms of times to UTC timestamps, even outside the years 1 to 9999."""
+"""Converts the many forms of times to UTC timestamps, even outside the years 1 to 9999.
+
+Python and Arrow cannot format times outside those years.
+"""
 
 from collections.abc import Iterator
 from datetime import timedelta

@@ -1,9 +1,4 @@
-"""Reads a sheet of a workbook: .xlsx, .xlsm, .xlsb, .xls and .ods.
-
-calamine allocates the whole rectangle around a sheet's cells and copies a shared string into every
-cell that uses it, so a file of a few kilobytes can take gigabytes. It aborts the process when an
-allocation fails. Limits on a child process cover every workbook format without parsing any.
-"""
+"""Reads a sheet of a workbook: .xlsx, .xlsm, .xlsb, .xls and .ods."""
 
 import io
 import os
@@ -55,7 +50,15 @@ Row = tuple[int, list[Any]]
 
 
 class WorkbookProcess:
-    """A workbook that is opened on first use, and again after a sheet ended the child process."""
+    """A workbook that is opened on first use, and again after a sheet ended the child process.
+
+    The cells are read in a child process with limited memory and CPU time.
+
+    calamine allocates the whole rectangle around a sheet's cells and copies a shared string into
+    every cell that uses it, so a file of a few kilobytes can take gigabytes. It aborts the process
+    when an allocation fails. Limits on a child process cover every workbook format without parsing
+    any.
+    """
 
     def __init__(self, file: TableFile) -> None:
         self._file = file

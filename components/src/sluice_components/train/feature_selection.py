@@ -1,11 +1,4 @@
-"""Feature selection: drops constant, duplicate and uninformative features.
-
-A feature's values are shuffled among the held-out rows, together with all columns it is encoded
-into. Redundant features can be dropped one at a time but not all together, so the features that
-appear useless are also shuffled jointly.
-
-Source: Breiman (2001), Random Forests, Machine Learning 45, section 10.
-"""
+"""Feature selection: drops constant, duplicate and uninformative features."""
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -87,6 +80,13 @@ def _judge_use(
     examples: Examples, features: Features, names: Sequence[str], seed: int
 ) -> Iterator[FeatureChoice]:
     """Yield whether each named feature is kept, with the reason.
+
+    Use is measured as permutation importance on cross-validation folds. A feature's values are
+    shuffled among the held-out rows, together with all columns it is encoded into. Redundant
+    features can be dropped one at a time but not all together, so the features that appear useless
+    are also shuffled jointly.
+
+    Source: Breiman (2001), Random Forests, Machine Learning 45, section 10.
 
     Args:
         examples: The training rows only.

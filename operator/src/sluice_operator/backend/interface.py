@@ -2,6 +2,8 @@
 
 `sluice_core.api.backends` lists the features of each backend.
 
+The errors of the backends:
+
 ServingEngineError
 ├─ RouterError             the router's report cannot be fetched or parsed
 └─ StorageUnknownError     the model registry did not respond

@@ -4,8 +4,8 @@ Others also write to these objects: they add finalizers and defaults and normali
 that Sluice does not own are preserved. Fields that it owns are set or removed to match the desired
 object.
 
-It is marked first and deleted shortly afterwards. This lets in-flight requests finish, and an
-operator that lost the lease in between finds that the object has changed.
+An unused object is marked first and deleted shortly afterwards. This lets in-flight requests
+finish, and an operator that lost the lease in between finds that the object has changed.
 """
 
 from collections.abc import Mapping, Sequence

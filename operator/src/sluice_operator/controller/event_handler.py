@@ -170,7 +170,10 @@ def owner_key(kind: Kind, body: Object) -> Key | None:
 
 @dataclass(slots=True)
 class Relister:
-    """Lists a kind again whenever the watch had to relist it."""
+    """Lists a kind again whenever the watch had to relist it.
+
+    A broken watch does not report what was deleted meanwhile.
+    """
 
     event_handler: EventHandler
     cluster: KubernetesApi

@@ -3,9 +3,6 @@
 Each write is conditional on the version that was read, so an operator that has lost the lease gets
 a conflict and changes no traffic. The only exception is a rollback, which proceeds even if the API
 server rejects the status write.
-
-The engine compares each object with its desired state, so it cannot distinguish an external edit
-from its own next step. Comparing with the objects after the last pass can.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -316,7 +313,11 @@ def _collect_specs(owned: Mapping[Kind, tuple[Object, ...]]) -> Specs:
 def find_corrections(
     state: DeploymentState, found: Specs, now: Specs, refused: SluiceError | None
 ) -> tuple[str, ...]:
-    """Describe the external edits reverted since the last pass, and store the current specs."""
+    """Describe the external edits reverted since the last pass, and store the current specs.
+
+    The engine compares each object with its desired state, so it cannot distinguish an external
+    edit from its own next step. Comparing with the objects after the last pass can.
+    """
     edits = tuple(_format_corrections(state.written, found, now))
     if not isinstance(refused, ConflictError):  # after a conflict, the copy is another writer's
         state.written = now

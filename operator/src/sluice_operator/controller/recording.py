@@ -1,4 +1,7 @@
-"""Copies `spec.recording` and the label maturity to the ledger, and reports. A pass never waits."""
+"""Copies `spec.recording` and the label maturity to the ledger, and reports. A pass never waits.
+
+Conditions report sampling, archiving, and served predictions that the ledger will never have.
+"""
 
 import logging
 import threading

@@ -2,9 +2,6 @@
 
 Only the operator writes that status and holds the key. A namespace is a stage only if its
 GovernancePolicy specifies one. Signing is separate from reconciling, so no rollback waits for it.
-
-A statement is all that reaches the next stage through GitOps, and its signature prevents the user
-who promotes the model from changing the names.
 """
 
 import logging
@@ -61,7 +58,11 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class StageTrainers:
-    """Reads and records trainers. Without a ledger, it knows only those in statements."""
+    """Reads and records trainers. Without a ledger, it knows only those in statements.
+
+    A statement is all that reaches the next stage through GitOps, and its signature prevents the
+    user who promotes the model from changing the names.
+    """
 
     store: ObjectCache
     open_ledger: OpenLedger | None

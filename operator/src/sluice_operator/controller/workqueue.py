@@ -1,8 +1,4 @@
-"""A deduplicating delay queue of deployments to reconcile, each by one worker at a time.
-
-A few extra passes are cheap, even if all of the failures are noise. If some end in a rollback, the
-failures are real and more deployments are prioritized.
-"""
+"""A deduplicating delay queue of deployments to reconcile, each by one worker at a time."""
 
 import heapq
 import threading
@@ -155,7 +151,12 @@ class WorkQueue:
 
 
 class UrgentPasses:
-    """A thread-safe queue of suspected deployments, worst first."""
+    """A thread-safe queue of suspected deployments, worst first.
+
+    A deployment is suspected if its candidate fails more often than noise explains. A few extra
+    passes are cheap, even if all of the failures are noise. If some end in a rollback, the failures
+    are real and more deployments are prioritized.
+    """
 
     def __init__(self) -> None:
         self._suspected: dict[Key, None] = {}

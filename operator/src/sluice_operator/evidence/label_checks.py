@@ -1,7 +1,4 @@
-"""Checks the validity of the latest labels and predictions, and adds the results to a window.
-
-Quality gates see only pairs, and the failures on a rare class stay below the limit for errors.
-"""
+"""Checks the validity of the latest labels and predictions, and adds the results to a window."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -129,7 +126,11 @@ class LabelChecks:
 
 
 class ClassCoverage:
-    """Counts stable's rows and the pairs after a cursor, by the class that stable predicted."""
+    """Counts stable's rows and the pairs after a cursor, by the class that stable predicted.
+
+    It finds a class whose rows a shadow fails to predict. Quality gates see only pairs, and the
+    failures on a rare class stay below the limit for errors.
+    """
 
     def __init__(self, name: str, stable: str, candidate: str, since: int) -> None:
         self.start = self._query = PairLogQuery(

@@ -1,4 +1,7 @@
-"""Reads the ledger's pair log for the gates that are judged on a tally."""
+"""Reads the ledger's pair log for the gates that are judged on a tally.
+
+Labels of a class that neither revision has must not shrink the difference between them.
+"""
 
 import json
 from collections.abc import Sequence

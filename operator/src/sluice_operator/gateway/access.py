@@ -9,9 +9,10 @@ A route requires a client, and the files define the clients. A protected route i
 whichever of them Envoy reads first. Policies are identified by a key, which is a deployment name
 without `:`.
 
-The buckets are defined in filters, because each route would have its own, and they would refill at
-every step of any rollout. Client limits and total limits use separate filters. Within one filter,
-Envoy consumes from the slower bucket first, even if the other one then rejects the request.
+The token buckets of `spec.access.limits` are defined in filters, because each route would have its
+own, and they would refill at every step of any rollout. Client limits and total limits use separate
+filters. Within one filter, Envoy consumes from the slower bucket first, even if the other one then
+rejects the request.
 """
 
 import base64

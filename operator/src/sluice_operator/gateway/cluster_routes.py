@@ -1,9 +1,10 @@
 """Builds the cluster gateway's routes, with a virtual host for each deployment that needs one.
 
-Seldon's Envoy routes only by `seldon-model`, and derives it from the path if it is missing. The
-gateway always sets the header, so both resolve the same Model. `x-seldon-route` only selects among
-the revisions of that name. On such a route, however, Seldon keeps a client's
-`seldon-internal-model`, with which its agent can select any model on the server.
+A Seldon Core 2 request is mapped to its deployment before a route is chosen. Seldon's Envoy routes
+only by `seldon-model`, and derives it from the path if it is missing. The gateway always sets the
+header, so both resolve the same Model. `x-seldon-route` only selects among the revisions of that
+name. On such a route, however, Seldon keeps a client's `seldon-internal-model`, with which its
+agent can select any model on the server.
 
 Source: scheduler/pkg/envoy and scheduler/pkg/agent/rproxy*.go of Seldon Core 2.6.0 and 2.10.2.
 """

@@ -1,9 +1,11 @@
 """Builds the access policy from `spec.access` and a token file. Invalid parts fail closed.
 
-Envoy rejects the providers of all deployments if it cannot read the keys of one.
+The keys and certificates of `spec.access.oidc` are validated before they reach Envoy. Envoy rejects
+the providers of all deployments if it cannot read the keys of one.
 
 Source: source/common/jwt/jwks.cc of Envoy for what it reads; RFC 7518, section 6, for the members.
 
+Identity providers whose tokens need special handling are recognized by their issuer.
 helm/sluice/templates/_front_login.tpl applies the same rules to the login of MLflow and Kubeflow.
 """
 

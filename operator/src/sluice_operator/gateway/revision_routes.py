@@ -1,10 +1,6 @@
 """Envoy routes and clusters that lead straight to the model servers or relays of revisions.
 
 Local mode and the Kubernetes backend both use them, so their clients see the same behaviour.
-
-Predictions use the routes of a package. Every other request goes to one revision, through the
-cluster that no gate reads. No user's path becomes a regular expression, because Envoy rejects the
-routes of all deployments if one expression is too long.
 """
 
 import json
@@ -223,7 +219,13 @@ def _choose_paths(requests: Mapping[str, ServerRequest], routes: Routes) -> Serv
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ServerRoutes:
-    """Builds the routes of one deployment. The caller adds the access checks."""
+    """Builds the routes of one deployment. The caller adds the access checks.
+
+    The revisions are relays to the user's own servers. Predictions use the routes of a package.
+    Every other request goes to one revision, through the cluster that no gate reads. No user's path
+    becomes a regular expression, because Envoy rejects the routes of all deployments if one
+    expression is too long.
+    """
 
     deployment: str
     paths: ServerPaths

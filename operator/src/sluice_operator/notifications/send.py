@@ -1,7 +1,4 @@
-"""Builds, signs and sends a notification to a receiver.
-
-Any part of a URL can be a secret, including the host, so errors are described only by their kind.
-"""
+"""Builds, signs and sends a notification to a receiver."""
 
 import asyncio
 import base64
@@ -95,7 +92,11 @@ def send(
     event: NotificationStatus,
     timeout_seconds: float = TIMEOUT_SECONDS,
 ) -> SendResult:
-    """Post a notification once. `folder` is where relative paths of secrets start."""
+    """Post a notification once. `folder` is where relative paths of secrets start.
+
+    Any part of a URL can be a secret, including the host, so errors are described only by their
+    kind.
+    """
     content_type, body = encode(receiver.format, key, event)
     try:
         url = _parse_url(receiver.url.read("url", folder))

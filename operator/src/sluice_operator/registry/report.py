@@ -133,6 +133,8 @@ def find_rejection(key: Key, tags: Mapping[str, str], *, is_gated: bool) -> str:
 
     A gated rollout judges a version on its own traffic, so only its own deployment's outcomes
     count. Without gates, so does the latest outcome of any deployment.
+
+    A version's tags show whether it was rolled back, which a new deployment cannot know.
     """
     for deployment, outcome in _list_outcomes(key, tags):
         if outcome == Outcome.PROMOTED or (is_gated and deployment != "/".join(key)):

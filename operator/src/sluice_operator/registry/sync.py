@@ -1,4 +1,7 @@
-"""Decouples reconcile passes from the registry. Two background threads make all requests."""
+"""Decouples reconcile passes from the registry. Two background threads make all requests.
+
+Reports are retried until the registry accepts them.
+"""
 
 import logging
 import re

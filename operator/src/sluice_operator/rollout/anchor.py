@@ -1,7 +1,8 @@
 """Keeps the best proven model as a second baseline, so that small losses cannot add up.
 
-Only batches score the anchor. A gate therefore joins the recorded spec in the pass in which its
-first pairs arrive, and an online shadow never has one.
+Built-in gates compare a candidate with the anchor. Only batches score the anchor. Such a gate
+therefore joins the recorded spec in the pass in which its first pairs arrive, and an online shadow
+never has one.
 """
 
 from dataclasses import replace

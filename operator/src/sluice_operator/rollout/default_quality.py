@@ -1,7 +1,8 @@
 """The default checks of prediction quality, which follow the model's objective.
 
-The gates follow the model's objective, which `apply_defaults` does not know. Like the built-in
-guardrails, they are added before a pass is recorded.
+Default steps wait for a verdict on quality, as a drafted policy does. `apply_defaults` does not
+know the objective, so these gates are added before a pass is recorded, like the built-in
+guardrails.
 """
 
 from collections.abc import Collection, Iterator

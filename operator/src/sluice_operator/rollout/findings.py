@@ -1,4 +1,7 @@
-"""The findings that a user must accept, including those whose gate was edited since."""
+"""The findings that a user must accept, including those whose gate was edited since.
+
+A GovernancePolicy can restrict which trade-offs a user may accept.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,8 @@
 """Labels that arrive after a promotion continue to count for its shadow, or else its canary.
 
-Each gate keeps the evidence that it had at the promotion. Every pass adds all labels of the
-remaining requests to that again, and saves the result only if it proves harm.
+After a rollout without a shadow, late labels count for the requests that its canary split. Each
+gate keeps the evidence that it had at the promotion. Every pass adds all labels of the remaining
+requests to that again, and saves the result only if it proves harm.
 """
 
 from collections.abc import Iterator, Mapping

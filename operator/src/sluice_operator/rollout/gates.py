@@ -1,4 +1,4 @@
-"""Track the state of a spec's gates, and report their findings."""
+"""Track the state of a spec's gates and the share that SampleRatio expects, and report findings."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

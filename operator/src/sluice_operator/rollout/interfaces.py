@@ -1,4 +1,7 @@
-"""The interfaces that a rollout uses. The cluster, local mode and simulation implement them."""
+"""The interfaces that a rollout uses, and the failures of its serving engine.
+
+The cluster, local mode and simulation implement the interfaces.
+"""
 
 import re
 from collections.abc import Callable, Mapping

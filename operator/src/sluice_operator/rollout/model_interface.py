@@ -1,6 +1,6 @@
 """What clients rely on in a model, and the differences between two models that would break them.
 
-`sluice_package.interface` writes this document. The operator's image lacks that package.
+`sluice_package.interface` writes a model's interface. The operator's image lacks that package.
 
 Changes that affect only rare values are not breaking, so routine retraining needs no approval.
 """

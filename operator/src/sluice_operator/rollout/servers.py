@@ -1,8 +1,9 @@
 """How the revisions of a user's own servers relate, and whether a model has been replaced.
 
-A server's own version is certain. Answers to probes are not, because live features can change them.
-The version of a package is its digest, which every engine then requires of the revision's servers.
-A former stable revision repeats it as the second part, which a new attempt does not clear.
+A revision's identity is the model that it first had at its URL or URI. A server's own version is
+certain. Answers to probes are not, because live features can change them. The version of a package
+is its digest, which every engine then requires of the revision's servers. A former stable revision
+repeats it as the second part, which a new attempt does not clear.
 """
 
 from dataclasses import replace

@@ -363,7 +363,7 @@ class Status(RolloutState):
 
     Its texts are `Message`s with a code, unless an earlier version stored them.
 
-    `RolloutState` has the fields that are stored as they are. See `rollout.identity` for
+    `RolloutState` has the fields that are stored as they are. See `rollout.servers` for
     `identities`, and `rollout.progress` for how `progress` determines `step` after an edit.
     `stable_away` biases the next window, and the next promotion clears `refits_withdrawn_at`.
 

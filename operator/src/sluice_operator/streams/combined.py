@@ -1,10 +1,10 @@
 """Adds a deployment's stream to its reconcile pass, so that gates count requests and records.
 
-Both kinds of traffic are split by the same weights, so their counts can be added. Latency is the
-exception: the scorer times equally many records of both revisions. Adding those to requests would
-make a healthy candidate look slow whenever records are slower than requests. A latency window
-therefore holds one kind of traffic, and the two take turns. Each window also states which of its
-counts are records, so that `judge.sources` can test each kind for harm.
+HTTP requests and stream records are split by the same weights, so their counts can be added.
+Latency is the exception: the scorer times equally many records of both revisions. Adding those to
+requests would make a healthy candidate look slow whenever records are slower than requests. A
+latency window therefore holds one kind of traffic, and the two take turns. Each window also states
+which of its counts are records, so that `judge.sources` can test each kind for harm.
 """
 
 import json

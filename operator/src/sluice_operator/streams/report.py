@@ -1,4 +1,8 @@
-"""Parses the metrics of stream processes, and derives their counts and health. No I/O."""
+"""Parses the metrics of stream processes, and derives their counts and health. No I/O.
+
+Processes come, go and restart, so the increases of their counters are summed. The results are
+`status.stream` and the condition `StreamLagging`.
+"""
 
 import json
 from collections import Counter, defaultdict

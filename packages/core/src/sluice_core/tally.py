@@ -169,7 +169,7 @@ class Tally:
     """What the limit on a row's error has taken from the losses of stable and of the candidate,
     followed by the number of rows in which it has taken more from each than from the other."""
     plain: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
-    """What the moments of the losses lack because errors are limited. See `judge.pairs.plain`."""
+    """What the moments of the losses lack because errors are limited. See `judge.pairs.measure`."""
     plain_groups: Annotated[
         Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)
     ] = field(default_factory=dict)

@@ -5,9 +5,6 @@ replace the ratio test's counts of bad requests. Because a lower value is harm, 
 swapped: the ratio is stable's mean over the candidate's.
 
 Source: exp is convex, so E[exp(t y)] <= 1 + E[y] (exp(t) - 1) for y in [0, 1] (Hoeffding 1963).
-
-An error scaled to [0, 1] varies no more than a Bernoulli variable with the same mean, so the sums
-can replace the ratio test's counts of bad requests.
 """
 
 from dataclasses import dataclass
@@ -117,7 +114,12 @@ def _inverse(value: float | None) -> float | None:
 
 @dataclass(frozen=True, slots=True)
 class BoundedErrorRatioTest(BoundedMeanTest):
-    """Counts: stable's predictions and errors (scaled to the highest), then the candidate's."""
+    """Counts: stable's predictions and errors (scaled to the highest), then the candidate's.
+
+    This is the test of bounded means on split traffic, where lower is better. An error scaled to
+    [0, 1] varies no more than a Bernoulli variable with the same mean, so the sums can replace the
+    ratio test's counts of bad requests.
+    """
 
     @override
     def counts(self, test: GateHypotheses, window: Window) -> tuple[float, ...]:

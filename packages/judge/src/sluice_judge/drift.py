@@ -3,6 +3,8 @@
 Each bin's share may be higher or lower by the margin. The profile's shares are constants, so only
 counts need to be stored. Drift also affects stable, so it is a reason to investigate and not
 evidence against the candidate.
+
+Bins are named `field|bin`, and the rare bins of each field are merged.
 """
 
 import json

@@ -3,6 +3,8 @@
 Wealth is stored as a logarithm, one number per alternative, and the e-value is the unweighted mean
 wealth. No sum runs across the batch or through BLAS, so a row's result is bit-identical at any
 batch size.
+
+A confidence bound is found by searching for where a one-sided test stops rejecting.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,7 @@
-"""Judges a table, and withholds the verdicts that its rows cannot support."""
+"""Judges a table, and withholds the verdicts that its rows cannot support.
+
+Signs that a table favours the candidate, but are too weak to withhold a verdict, are warnings.
+"""
 
 from dataclasses import replace
 from typing import Final

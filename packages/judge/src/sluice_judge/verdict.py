@@ -1,4 +1,4 @@
-"""Describe what the evidence proves."""
+"""Describe what the evidence proves, or why a gate has learned nothing from its requests."""
 
 from sluice_core.api.metric import BURST_METRICS, PAIRED_ONLY
 from sluice_core.message import Message

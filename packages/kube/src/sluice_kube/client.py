@@ -298,7 +298,7 @@ class KubernetesClient:
         return self._stream(request, query, {"Accept": "*/*"})
 
     def open_tunnel(self, namespace: str, pod: str, port: str) -> WebSocket:
-        """Open a WebSocket to a Pod's port. `tunnel` describes the protocol."""
+        """Open a WebSocket to a Pod's port. `port_forward.Tunnel` describes the protocol."""
         request = RequestInfo(
             verb="get", kind=POD, namespace=namespace, name=pod, subresource="portforward"
         )

@@ -1,4 +1,4 @@
-"""Authenticated connections to an API server."""
+"""Authenticated connections to an API server, which accept the same certificates as kubectl."""
 
 import copy
 import ssl

@@ -166,7 +166,10 @@ class Row:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Table:
-    """Objects of one kind, as of one resourceVersion."""
+    """Objects of one kind, as of one resourceVersion.
+
+    This is the format that `kubectl get` uses, in which objects have no spec or status.
+    """
 
     columns: tuple[str, ...]
     rows: tuple[Row, ...]

@@ -2,11 +2,6 @@
 
 The `kubernetes` library renews expiring credentials (exec plugins, ServiceAccount tokens) before
 they expire. This module adds the kubeconfig features that the library does not support.
-
-Source: k8s.io/client-go tools/clientcmd, loader.go and client_config.go. The first file that
-defines a context, cluster, user or current context wins. Missing and empty files are ignored.
-
-It follows kubectl, which reads other variables than curl and has no exception for Services.
 """
 
 import os
@@ -76,6 +71,11 @@ def has_files() -> bool:
 
 def read_kubeconfig(kubeconfig: Path | None = None, context: str = "") -> Kubeconfig:
     """Read the named context, or the current one. An undefined context has empty settings.
+
+    The file is an explicit path, KUBECONFIG or `~/.kube/config`. The first file that defines a
+    context, cluster, user or current context wins. Missing and empty files are ignored.
+
+    Source: k8s.io/client-go tools/clientcmd, loader.go and client_config.go.
 
     Raises:
         OSError: A file cannot be read, or there is none.
@@ -322,6 +322,9 @@ def _read_token(path: Path, configuration: Configuration) -> None:
 
 def find_proxy(server: str, proxy_url: str = "") -> str:
     """Return the proxy address, or an empty string if there is none.
+
+    The kubeconfig takes precedence over the environment. This follows kubectl, which reads other
+    variables than curl and has no exception for Services.
 
     Args:
         server: Address of the API server.

@@ -1,11 +1,6 @@
 """Forward a loopback port to a Service, like `kubectl port-forward`.
 
 Each connection gets its own WebSocket to a Pod, so one failed connection does not affect others.
-
-A message starts with a channel number: 0 for data and 1 for errors. The first message of each
-channel only repeats the port. The protocol cannot close a single direction.
-
-Source: k8s.io/kubelet pkg/cri/streaming/portforward/websocket.go
 """
 
 import logging
@@ -173,6 +168,11 @@ class Tunnel:
 
     A TLS socket is not thread-safe, so one thread copies both directions. It never blocks on a
     write, because the other side may be waiting for its own data to be read.
+
+    A message starts with a channel number: 0 for data and 1 for errors. The first message of each
+    channel only repeats the port. The protocol cannot close a single direction.
+
+    Source: k8s.io/kubelet pkg/cri/streaming/portforward/websocket.go
     """
 
     def __init__(self, client: socket.socket, websocket: WebSocket) -> None:

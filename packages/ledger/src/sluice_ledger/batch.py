@@ -250,7 +250,10 @@ def _original_index(index: int, gone: Sequence[int]) -> int:
 
 
 class PredictionColumns(Sequence[Prediction]):
-    """Predictions that become objects only when they are read. Most are only archived."""
+    """Predictions that become objects only when they are read. Most are only archived.
+
+    One list per field is much cheaper to validate, encode and parse.
+    """
 
     def __init__(self, columns: Columns) -> None:
         self.columns = columns

@@ -1,11 +1,11 @@
 """The scores and absolute errors of predictions, and the bins in which they are counted.
 
-A bin includes its upper edge but not its lower edge: `below < score <= edge`. All ledger
+A score bin includes its upper edge but not its lower edge: `below < score <= edge`. All ledger
 implementations compute edges here, so that equal predictions give equal bins.
 
-An error that cannot be computed or summed counts as infinite and is never dropped. Otherwise, a
-model that returns invalid values for hard cases would look good. A query may specify a maximum
-error, to which all larger errors are clipped.
+An absolute error that cannot be computed or summed counts as infinite and is never dropped.
+Otherwise, a model that returns invalid values for hard cases would look good. A query may specify a
+maximum error, to which all larger errors are clipped.
 """
 
 from bisect import bisect_left

@@ -1,8 +1,4 @@
-"""`InputStore` on the tables of `sluice_ledger.input_index`.
-
-The newest rows stay complete, for reviews and prompt labels. Older rows may use half of the limit,
-and are thinned by a hash of their key, so that a sample lives until delayed labels arrive.
-"""
+"""`InputStore` on the tables of `sluice_ledger.input_index`."""
 
 # ruff: noqa: S608 - all statements are built from constants
 
@@ -284,7 +280,12 @@ def _read_thinning(execute: Execute, deployment: str) -> Thinning | None:
 
 
 def _trim_inputs(index: InputIndex, deployment: str, now: float) -> bool:
-    """Delete expired blocks, and thin others to fit the size limit. True means call again."""
+    """Delete expired blocks, and thin others to fit the size limit. True means call again.
+
+    The newest rows stay complete, for reviews and prompt labels. Older rows may use half of the
+    limit, and are thinned by a hash of their key, so that a sample lives until delayed labels
+    arrive.
+    """
     state = load_document(index.execute, _locate(deployment), Thinning)
     before = state.model_copy()
     has_more = _Trimmer(index, deployment, state, now).run()

@@ -9,9 +9,6 @@ request, including the records that arrived earlier without a subject.
 
 Aggregates are kept, because counts do not identify anyone. Only the number of unlabelled pairs is
 reduced, because their labels will never be stored.
-
-No index leads to these records. Each search therefore reads without the writer lock, and takes it
-only to change one record.
 """
 
 # ruff: noqa: S608 - all statements are built from constants
@@ -325,7 +322,12 @@ def _drop_waiting_pairs(answers: Answers, labelled: set[LabelKey]) -> CommitRows
 
 @dataclass(frozen=True, slots=True)
 class Traces:
-    """The searches, given the transactions of `SqlErasure`."""
+    """The searches, given the transactions of `SqlErasure`.
+
+    They remove what an erased subject leaves in records that are not linked to them. No index leads
+    to these records. Each search therefore reads without the writer lock, and takes it only to
+    change one record.
+    """
 
     begin_read: Callable[[], AbstractContextManager[Execute]]
     begin_write: Callable[[], AbstractContextManager[SubjectIndex]]

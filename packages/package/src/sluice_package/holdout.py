@@ -5,7 +5,8 @@ its true class, or whether the true value was above the prediction. Its *cell* g
 predictions: those with the same predicted class and confidence bin, or in the same range of
 predicted numbers.
 
-Every measure is a ratio of two sums over some of the rows, so that one test fits all of them.
+The monitor follows the measures of an objective. Every measure is a ratio of two sums over some of
+the rows, so that one test fits all of them.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

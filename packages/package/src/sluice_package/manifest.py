@@ -1,4 +1,7 @@
-"""The manifest with the SHA-256 of every file in a package, and its verification."""
+"""The manifest with the SHA-256 of every file in a package, and its verification.
+
+Verification only hashes files, and never unpickles them.
+"""
 
 import json
 import re

@@ -1,10 +1,10 @@
 """Mergeable sketches of numeric and categorical columns.
 
-Invariant: the MAX_CATEGORIES categories with the smallest hashes are counted exactly. All others
-are counted in OVERFLOW_GROUPS groups by hash. A category that is kept for the whole set is also
-kept for every subset that contains it, so merging the sketches of subsets gives the sketch of the
-whole set. Categories are selected by hash because the most frequent ones in a subset need not be
-the most frequent overall.
+Invariant of `CategorySketch`: the MAX_CATEGORIES categories with the smallest hashes are counted
+exactly. All others are counted in OVERFLOW_GROUPS groups by hash. A category that is kept for the
+whole set is also kept for every subset that contains it, so merging the sketches of subsets gives
+the sketch of the whole set. Categories are selected by hash because the most frequent ones in a
+subset need not be the most frequent overall.
 """
 
 import hashlib

@@ -166,7 +166,10 @@ class Container(NamedTuple):
 
 
 def _find_row_list(text: bytes, inputs: Collection[str]) -> Container | None:
-    """Return the first long list of rows, or of the values of one of the model's inputs."""
+    """Return the first long list of rows, or of the values of one of the model's inputs.
+
+    The body is not parsed.
+    """
     containers = _list_open_containers(text)
     for one in reversed(containers):
         if one.path == _TENSOR_DATA:

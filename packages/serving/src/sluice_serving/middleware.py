@@ -2,9 +2,6 @@
 
 An invalid request must never look like a model failure, because gates count 5xx responses. Client
 errors therefore get a 4xx response with a one-line message.
-
-Browsers send `Origin` with every POST, also after DNS rebinding. The local gateway removes it from
-the requests that it accepts.
 """
 
 import asyncio
@@ -243,7 +240,12 @@ async def _replay_body(unread: list[bytes]) -> Message:
 
 
 def find_refusal(path: str, headers: Mapping[str, str]) -> str:
-    """Return why a POST is forbidden, or an empty string if it is allowed."""
+    """Return why a POST is forbidden, or an empty string if it is allowed.
+
+    Requests from web pages are rejected, because a page can post to any port on the user's machine.
+    Browsers send `Origin` with every POST, also after DNS rebinding. The local gateway removes it
+    from the requests that it accepts.
+    """
     is_from_page, is_repository = "origin" in headers, path.startswith("/v2/repository/")
     if not (is_from_page or is_repository):
         return ""

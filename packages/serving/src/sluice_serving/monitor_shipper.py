@@ -1,6 +1,8 @@
 """Exchanges monitoring data between a model server and the ledger.
 
 This uses a separate connection, so its errors do not affect the shipping of predictions.
+
+The queue of summaries has bounded memory during outages of any length.
 """
 
 import logging

@@ -2,9 +2,6 @@
 
 The predictions are not sent to the ledger from here, because only the scorer knows which of them it
 has delivered.
-
-A client writes a request for the model, but a producer does not write its records for it. They
-omit optional fields and hold decimals as text, even if the training source did not.
 """
 
 import time
@@ -54,7 +51,12 @@ _PLAIN = Spelling(true=TRUE, false=FALSE)
 
 @dataclass(slots=True)
 class StreamRows(RecordRows):
-    """The records of a micro-batch."""
+    """The records of a micro-batch.
+
+    Their fields are read as training reads them from the same topic. A client writes a request for
+    the model, but a producer does not write its records for it. They omit optional fields and hold
+    decimals as text, even if the training source did not.
+    """
 
     columns: Sequence[Column]
     """The inputs of the model."""

@@ -1,4 +1,4 @@
-"""Builds the outputs of a response, and the metadata of a model."""
+"""Builds a response in the format of its request, and the metadata of a model."""
 
 import json
 from collections.abc import Sequence

@@ -1,8 +1,4 @@
-"""Runs each request in the event loop, or in a bounded thread pool with a timeout.
-
-This uses its own daemon threads. Those of `concurrent.futures` are joined at exit, so a hung call
-would keep the process from exiting.
-"""
+"""Runs each request in the event loop, or in a bounded thread pool with a timeout."""
 
 import asyncio
 import ctypes
@@ -208,7 +204,11 @@ class _Worker(threading.Thread):
 
 
 class ModelThreads:
-    """A queue of model calls. Use it only from the event loop."""
+    """A queue of model calls. Use it only from the event loop.
+
+    Its threads and its queue are bounded. It uses its own daemon threads. Those of
+    `concurrent.futures` are joined at exit, so a hung call would keep the process from exiting.
+    """
 
     def __init__(self, max_waiting: int = MAX_WAITING, wait_factor: float = 1) -> None:
         """Let a call wait for a thread for up to `wait_factor` times its timeout."""

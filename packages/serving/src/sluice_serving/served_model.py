@@ -336,7 +336,10 @@ def _describe_outage(*, code: str, reason: str) -> dict[str, str]:
 def _publish_interface(
     folder: Path, service: ModelService, outputs: Sequence[TensorMetadata]
 ) -> None:
-    """Publish the interface of the package in `folder`, which the service has verified."""
+    """Publish the interface of the package in `folder`, which the service has verified.
+
+    The operator compares revisions by their interfaces.
+    """
     profile = Profile.model_validate_json((folder / PROFILE).read_bytes())
     datatypes = {one["name"]: one["datatype"] for one in outputs}
     interface = describe_interface(

@@ -1,7 +1,10 @@
 """Reads the tensors of a V2 request, in JSON or in the binary encoding.
 
-Source: Open Inference Protocol, binary tensor data extension. Elements are little-endian, in
-row-major order and without padding. Each BYTES element has a four-byte length prefix.
+The binary encoding is used after the JSON of a V2 request and in gRPC raw contents. Elements are
+little-endian, in row-major order and without padding. Each BYTES element has a four-byte length
+prefix.
+
+Source: Open Inference Protocol, binary tensor data extension.
 """
 
 import math
@@ -56,7 +59,10 @@ class PlainTensor:
 
 
 class PlainTensors:
-    """Inputs that `validate_v2` would neither reject nor change."""
+    """Inputs that `validate_v2` would neither reject nor change.
+
+    Parallel lists avoid a Python loop over hundreds of inputs.
+    """
 
     __slots__ = ("data", "datatypes", "names", "rows", "shapes")
 

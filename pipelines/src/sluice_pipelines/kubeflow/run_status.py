@@ -1,4 +1,7 @@
-"""The status of a Kubeflow run as pipeline steps, without Kubeflow's auxiliary tasks."""
+"""Report and wait for the status of a Kubeflow run, as steps without Kubeflow's auxiliary tasks.
+
+Interrupting a wait is safe: the run continues in the cluster.
+"""
 
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -3,11 +3,6 @@
 Steps write to the workspace's `outputs` folder, which every Pod mounts at the same path. It is
 either a folder on the node or a claim that is also mounted on this machine. Steps access data and
 the registry over the network.
-
-A container receives its arguments and returns its outputs as it does in Kubeflow, so the image may
-be of another release than this program.
-
-Source: `ExecutorInput` and `ExecutorOutput` in Kubeflow's api/v2alpha1/pipeline_spec.proto
 """
 
 import contextlib
@@ -179,7 +174,13 @@ class StepConfigs:
 
 
 class PodSteps:
-    """An `Executor` that runs each attempt in a new Pod."""
+    """An `Executor` that runs each attempt in a new Pod.
+
+    A container receives its arguments and returns its outputs as it does in Kubeflow, so the image
+    may be of another release than this program.
+
+    Source: `ExecutorInput` and `ExecutorOutput` in Kubeflow's api/v2alpha1/pipeline_spec.proto
+    """
 
     def __init__(self, pods: PodExecutor, compiled: StepConfigs, settings: ClusterSettings) -> None:
         self._pods = pods

@@ -2,8 +2,8 @@
 
 docs/internals/performance-statistics.md describes the method.
 
-A model extrapolates there, often with high confidence, so its errors cannot be estimated from its
-predictions.
+`InputRange` tracks the rows with inputs outside the training range. A model extrapolates there,
+often with high confidence, so its errors cannot be estimated from its predictions.
 """
 
 from collections.abc import Collection, Sequence

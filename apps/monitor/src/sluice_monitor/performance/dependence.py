@@ -5,6 +5,8 @@ revision give the design effect of each score. A stretch gets a part of it that 
 its rows per user, so that a burst from one user counts for little.
 
 Source: Kish 1965 (design effect); Wolter 2007, chapter 2 (random groups).
+
+Copies among the latest labelled rows are found with the check that gates use.
 """
 
 from collections.abc import Sequence

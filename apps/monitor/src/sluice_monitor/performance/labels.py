@@ -1,5 +1,6 @@
 """Stores labels, and selects those that are a representative sample of the predictions.
 
+`Delays` detects whether some labels arrive sooner than others, such as cancellations and renewals.
 In that case the newest predictions have only the fast labels, and cannot be evaluated yet. A
 label's delay is how far its prediction lies behind the newest previously labelled prediction, so
 labels that arrive in order have no delay.

@@ -1,4 +1,7 @@
-"""Raises Decay for the measures of a model's objective, and for losses over several revisions."""
+"""Raises Decay for the measures of a model's objective, and for losses over several revisions.
+
+Anchors keep the baselines of earlier revisions, so that small losses cannot add up unnoticed.
+"""
 
 import math
 from collections.abc import Collection

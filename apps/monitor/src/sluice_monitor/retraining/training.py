@@ -1,4 +1,8 @@
-"""Runs one check or one training of a project in the worker, directly or through Kubeflow."""
+"""Runs one check or one training of a project in the worker, directly or through Kubeflow.
+
+Fingerprints are digests of all inputs of a training run, and are computed where the data is
+readable.
+"""
 
 import errno
 import fcntl

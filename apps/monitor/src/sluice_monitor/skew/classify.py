@@ -1,7 +1,8 @@
 """Classifies served features as equal, lagging, unknown or wrong. Performs no I/O.
 
-A fill records how many events it read, so the number of late events is known, but not which they
-are. A value is explained if it results from leaving out at most that many of its key's events.
+Events that reached a source after a fill can explain a served value. A fill records how many events
+it read, so the number of late events is known, but not which they are. A value is explained if it
+results from leaving out at most that many of its key's events.
 """
 
 import math

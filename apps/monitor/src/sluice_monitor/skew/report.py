@@ -1,4 +1,7 @@
-"""The latest verdicts on a revision's served features, and their status. Performs no I/O."""
+"""The latest verdicts on a revision's served features, and their status. Performs no I/O.
+
+Harmful lag is distinguished from the usual lag between fills.
+"""
 
 import math
 from collections import Counter

@@ -1,8 +1,6 @@
 """Parses labels and business events from messages, and submits them to the ledger.
 
-The ledger lists only the first rejections of a request, and names a conflict by its request ID and
-row. If that is not enough, smaller parts are submitted again. This changes nothing and gives the
-same conflicts, because no two records of one submission have the same key.
+Messages are parsed with the rules of the ledger's HTTP API.
 """
 
 from collections import Counter, defaultdict
@@ -136,7 +134,12 @@ class Submitted(NamedTuple):
 
 
 def submit_outcomes(kind: OutcomeKind, outcomes: Iterable[Outcome], submit: Submit) -> Submitted:
-    """Store the records. Those with the same key are applied in their order."""
+    """Store the records. Those with the same key are applied in their order.
+
+    The ledger lists only the first rejections of a request, and names a conflict by its request ID
+    and row. If that is not enough, smaller parts are submitted again. This changes nothing and
+    gives the same conflicts, because no two records of one submission have the same key.
+    """
     total = Submitted(Counter(), [])
     for distinct in _split_repeats(kind, outcomes):
         result = submit([one.record for one in distinct])

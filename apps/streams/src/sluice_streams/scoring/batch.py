@@ -78,7 +78,10 @@ class Models(Protocol):
 
 
 class ModelClient:
-    """Reaches revisions on their local ports, through their Services or through Seldon's Envoy."""
+    """Reaches revisions on their local ports, through their Services or through Seldon's Envoy.
+
+    Its requests do not pass the gateway.
+    """
 
     def __init__(self, settings: Settings, watch: DeploymentWatch | None = None) -> None:
         self._settings, self._watch = settings, watch

@@ -3,7 +3,8 @@
 The template decides the image, the account, the volumes and the privileges. A spec adds only its
 model, a Secret, memory and replicas, and can select one of the template's environments.
 
-The allowlists are annotations of the templates, which teams cannot edit.
+The allowlists for the URL or image of a revision are annotations of the templates, which teams
+cannot edit.
 """
 
 import hashlib

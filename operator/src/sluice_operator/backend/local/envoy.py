@@ -1,9 +1,4 @@
-"""The Envoy process in front of all revisions, controlled through files and its admin interface.
-
-A harmful candidate is rolled back by writing a file, and a full disk must not prevent that. Each
-file therefore has a reserve file with space for one more version. The reserve is overwritten in
-place, because the process that filled the disk would take any space that is freed.
-"""
+"""The Envoy process in front of all revisions, controlled through files and its admin interface."""
 
 import contextlib
 import errno
@@ -328,6 +323,11 @@ class EnvoyAdmin:
 
 def write_watched_json(file: Path, content: Mapping[str, Any]) -> None:
     """Replace a JSON file atomically, which notifies the watchers of its directory.
+
+    A harmful candidate is rolled back by writing a file, and a full disk must not prevent that.
+    Each file therefore has a reserve file with space for one more version. The reserve is
+    overwritten in place, because the process that filled the disk would take any space that is
+    freed.
 
     Raises:
         ServingEngineError: The new file could not be written. The old one is unchanged.

@@ -1,7 +1,8 @@
-"""Keeps one program running: starts it, checks its health and restarts it when it exits.
+"""Keeps one program running, and finds the programs that outlived a killed controller.
 
-Each program has one thread, which sleeps until the program exits, a stop is requested or the next
-health check is due. Its state is an immutable `ProgramState` that is replaced as a whole.
+A supervisor starts its program, checks its health and restarts it when it exits. Each program has
+one thread, which sleeps until the program exits, a stop is requested or the next health check is
+due. Its state is an immutable `ProgramState` that is replaced as a whole.
 """
 
 import json

@@ -2,9 +2,6 @@
 
 A dump has the routes of all models and is large. The small list of table versions is fetched at
 most once per `max_age`, and the tables only when their versions change.
-
-`getaddrinfo` has no timeout argument. It can block for tens of seconds while a DNS replica on an
-unreachable node is still in its Service, so each lookup runs in its own thread.
 """
 
 import json
@@ -184,7 +181,11 @@ def _parse_versions(dump: str) -> Versions:
 
 
 class EnvoyAddresses:
-    """The addresses of one admin URL. The last known ones are used while DNS is unavailable."""
+    """The addresses of one admin URL. The last known ones are used while DNS is unavailable.
+
+    `getaddrinfo` has no timeout argument. It can block for tens of seconds while a DNS replica on
+    an unreachable node is still in its Service, so each lookup runs in its own thread.
+    """
 
     def __init__(self, url: str, max_age: float, clock: Callable[[], float]) -> None:
         self._url, self._max_age, self._clock = url, max_age, clock

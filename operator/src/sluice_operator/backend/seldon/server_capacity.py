@@ -11,9 +11,10 @@ on all Pods, so that it cannot move.
 
 Source: scheduler/pkg/envoy/xdscache/seldoncache.go, AddClustersForRoute.
 
-A Model is ready once an agent has loaded it, and stays ready while that agent runs. Envoy finds the
-agent by a DNS name that exists only while its Pod is ready. It retries the lookup after 5 s, or
-when the name server's cache expires.
+No Model status reports whether Envoy can reach a Server's Pods. A Model is ready once an agent has
+loaded it, and stays ready while that agent runs. Envoy finds the agent by a DNS name that exists
+only while its Pod is ready. It retries the lookup after 5 s, or when the name server's cache
+expires.
 
 Source: toServices in operator/controllers/reconcilers/server, and MakeCluster in
 scheduler/pkg/envoy/resources, of Seldon Core 2.6.0.

@@ -69,7 +69,10 @@ class _Ending(NamedTuple):
 
 
 class VerdictIndex:
-    """The promotions and rollbacks in one namespace's audit log."""
+    """The promotions and rollbacks in one namespace's audit log.
+
+    With it, a recreated deployment knows its rolled-back models.
+    """
 
     def __init__(self) -> None:
         self._endings: defaultdict[str, set[_Ending]] = defaultdict(set)

@@ -4,9 +4,6 @@ Argo Rollouts treats a 2xx response that is not JSON as a success, and discards 
 other status. Flagger ignores the body, and treats every status up to 202 as consent.
 
 Source: metricproviders/webmetric of Argo Rollouts 1.8.3, pkg/controller/webhook.go of Flagger 1.41.
-
-Versions that are written in a hook can be left unchanged in a release. The previous release's Safe
-would then promote the new image.
 """
 
 import hmac
@@ -284,6 +281,9 @@ class WorkloadError(Exception):
 
 def _read_version(cluster: KubernetesApi, kind: Kind, namespace: str, name: str) -> str:
     """Return the annotation of a workload's Pods, or else the tag of their first image.
+
+    Versions are read from the workload, because one that is written in a hook can be left unchanged
+    in a release. The previous release's Safe would then promote the new image.
 
     Raises:
         WorkloadError: There is neither.

@@ -3,8 +3,8 @@
 All times are milliseconds on the Prometheus clock. The limits assume a scrape interval of at most
 60 s and a scrape timeout of at most 10 s, which are the Prometheus defaults.
 
-A counter's increase depends only on one scrape and the previous one, so windows add up to the same
-total wherever they are split.
+Increases allow for resets, and are not extrapolated. A counter's increase depends only on one
+scrape and the previous one, so windows add up to the same total wherever they are split.
 """
 
 import re

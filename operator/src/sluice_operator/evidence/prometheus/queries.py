@@ -1,7 +1,7 @@
 """Defines the metric families, and translates gate queries to selectors and counts. No I/O.
 
-The names are those of Seldon Core 2.6.0 and 2.10.2, the Seldon Core 1.17.1 executor and the Sluice
-runtime. docs/internals/evidence.md describes their sources and what each counts.
+The metric names are those of Seldon Core 2.6.0 and 2.10.2, the Seldon Core 1.17.1 executor and the
+Sluice runtime. docs/internals/evidence.md describes their sources and what each counts.
 """
 
 import re

@@ -1,6 +1,8 @@
 """Reads what model servers and relays publish about themselves as metrics.
 
-The operator may have no access to the bucket of a package, but Prometheus scrapes every server.
+Model interfaces, loaded packages and the failures of relays are read from Prometheus, which scrapes
+every server. The operator may have no access to the bucket of a package, and needs no connection to
+a Pod. Loaded packages are checked because a URI can be overwritten.
 """
 
 import threading

@@ -1,9 +1,4 @@
-"""Build the CustomResourceDefinitions from the API types and validation rules.
-
-An unknown keyword raises an error, so nothing is dropped silently.
-
-Source: https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema
-"""
+"""Build the CustomResourceDefinitions from the API types and validation rules."""
 
 import json
 from collections.abc import Callable, Iterator, Mapping
@@ -384,6 +379,11 @@ class SchemaError(SluiceError):
 
 def structural_schema(model: type[BaseModel], *, defaults: bool) -> Node:
     """Return the schema of a type with all references inlined.
+
+    An unknown keyword raises an error, so nothing is dropped silently.
+
+    Source:
+    https://kubernetes.io/docs/tasks/extend-kubernetes/custom-resources/custom-resource-definitions/#specifying-a-structural-schema
 
     Args:
         model: An API type.

@@ -456,7 +456,7 @@ REGRESSION_METRICS = NUMBER_METRICS & LABEL_METRICS
 WEIGHTED_METRICS = select_metrics(lambda one: one.is_weighted)
 POSITIVE_METRICS = select_metrics(lambda one: one.only_positives)
 VS_ANCHOR = "-vs-anchor"
-"""Ends the name of a built-in gate that compares with the anchor; see `rollout.anchor_gates`."""
+"""Ends the name of a built-in gate that compares with the anchor; see `rollout.anchor`."""
 COVERAGE_METRICS = _select(Family.COVERAGE)
 """Metrics that always wait for labels, and require no minimum share of them."""
 DELAYED_METRICS = _select(Family.QUALITY, Family.ASPECT, Family.COVERAGE, Family.EVENTS)

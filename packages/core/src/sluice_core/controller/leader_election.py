@@ -1,4 +1,4 @@
-"""Leader election with a Lease: one operator acts while the others stand by.
+"""Leader election with a Lease: one operator acts and writes while the others stand by.
 
 No clocks are compared. A leader leads until DEADLINE after it *sent* its last confirmed renewal. A
 standby takes over once it has *observed* the Lease unchanged for DURATION, which starts later and

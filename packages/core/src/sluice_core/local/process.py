@@ -3,15 +3,6 @@
 The group shields children from Ctrl-C in a terminal, so that the parent can stop them in order. If
 the parent is killed, the Linux kernel kills them. On other systems, a watchdog process does.
 A process with a PID file instead outlives its parent, and another parent can adopt it.
-
-Linux reports the exit through a process file descriptor. macOS, Linux before 5.3 and some builds of
-Python have none, so the process is polled there. `select` is avoided, because it rejects
-descriptors above 1023.
-
-Source: pidfd_open(2).
-
-The process holds a lock on the file. A process ID alone could belong to another program after a
-reboot, or in a copy of the state directory.
 """
 
 import contextlib
@@ -201,7 +192,14 @@ class ExitWatch(Protocol):
 
 
 def watch_exit(pid: int) -> ExitWatch:
-    """Start watching a process. A process that does not exist counts as exited."""
+    """Start watching a process. A process that does not exist counts as exited.
+
+    The process is not reaped. Linux reports the exit through a process file descriptor. macOS,
+    Linux before 5.3 and some builds of Python have none, so the process is polled there. `select`
+    is avoided, because it rejects descriptors above 1023.
+
+    Source: pidfd_open(2).
+    """
     try:
         return _DescriptorWatch(pid)
     except (AttributeError, OSError):
@@ -257,6 +255,10 @@ class _PollingWatch:
 
 def _create_pid_file(path: Path) -> int:
     """Replace the file with a locked blank one, and return the descriptor for the process.
+
+    The process holds a lock on the file, so the file names it for exactly as long as it runs. A
+    process ID alone could belong to another program after a reboot, or in a copy of the state
+    directory.
 
     Raises:
         OSError: The file cannot be written.

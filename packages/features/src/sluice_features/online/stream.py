@@ -3,11 +3,6 @@
 One atomic write stores the values that a batch changes and the offsets after it, provided that the
 status is still the one from before the batch. A batch therefore counts once or not at all, whatever
 happens to its job and however many jobs there are.
-
-The delivery that counts is not always the one that arrives first. A maximum cannot be undone, so
-the store keeps each counted event, and a key is computed again if one of them is replaced.
-
-A maximum cannot be undone, so a key is computed again whenever one of its versions begins or ends.
 """
 
 import heapq
@@ -347,7 +342,12 @@ def _add_first_deliveries(
     states: dict[bytes, KeyState],
     read: Callable[[Sequence[bytes]], list[bytes | None]],
 ) -> dict[bytes, bytes]:
-    """Add the events that count to the states of their keys, and return the fields to write."""
+    """Add the events that count to the states of their keys, and return the fields to write.
+
+    The deliveries of one `id` count once, by the rule of `sluice_features.definition`. The delivery
+    that counts is not always the one that arrives first. A maximum cannot be undone, so the store
+    keeps each counted event, and a key is computed again if one of them is replaced.
+    """
     named, unnamed = _choose_deliveries(spec, events)
     numbers = dict(zip(named, read(list(named)), strict=True))
     repeats = {name: named[name][0] + EVENT % int(one) for name, one in numbers.items() if one}
@@ -393,7 +393,11 @@ def _precedes(spec: ViewSpec, event: Event, other: Event) -> bool:
 
 
 class Versions:
-    """The versions in one batch. One that has ended arrives a second time, with its `until`."""
+    """The versions in one batch. One that has ended arrives a second time, with its `until`.
+
+    A maximum cannot be undone, so a key is computed again whenever one of its versions begins or
+    ends.
+    """
 
     def __init__(self, spec: ViewSpec, events: Sequence[KeyedEvent]) -> None:
         places = {name: place for place, name in enumerate(sorted(spec.types), CELLS)}

@@ -1,9 +1,4 @@
-"""The point-in-time join of views to rows, as one query for DuckDB or Spark.
-
-ASOF joins have no tie-breaker and differ between engines. Ties are therefore resolved first. One
-narrow sort of events and rows then finds the time at which each row's event became known, and a
-hash join fetches its values. If no event can be late, DuckDB's faster ASOF join replaces both.
-"""
+"""The point-in-time join of views to rows, as one query for DuckDB or Spark."""
 
 # ruff: noqa: S608 - the text contains only generated names and integers
 
@@ -97,7 +92,13 @@ def _attach_steps(query: exp.Query, plans: Sequence[ViewPlan]) -> exp.Query:
 
 
 def _add_latest(plan: ViewPlan, *, use_asof: bool) -> str:
-    """Add the steps for `spec.latest`, and return the name of the table with the features."""
+    """Add the steps for `spec.latest`, and return the name of the table with the features.
+
+    ASOF joins have no tie-breaker and differ between engines. Ties are therefore resolved first.
+    One narrow sort of events and rows then finds the time at which each row's event became known,
+    and a hash join fetches its values. If no event can be late, DuckDB's faster ASOF join replaces
+    both.
+    """
     spec = plan.spec
     if spec.until:
         return _add_versions(plan)

@@ -1,4 +1,4 @@
-"""Metrics that are the mean of a loss per row."""
+"""Metrics that are the mean of a loss per row, including that of a quantile forecast."""
 
 from math import sqrt
 

@@ -1,9 +1,4 @@
-"""The base class of metrics on pairs, which compares the mean of a loss per row.
-
-A correction, added to the moments of the limited losses, gives the sums of the plain losses. Its
-squares and products are those of stable's limited loss and the plain difference between the models.
-A wild label, which both models miss, thus adds little variance.
-"""
+"""The base class of metrics on pairs, which compares the mean of a loss per row."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping
@@ -63,7 +58,7 @@ class Sample:
     """How many rows are worth one independent row, for the losses and for the values."""
     units: Units = field(default_factory=Units)
     corrections: FloatArray | None = None
-    """What `losses` lacks, if any loss is limited. See `plain`."""
+    """What `losses` lacks, if any loss is limited. See `find_corrections`."""
     may_pad: bool = False
     """Whether the rules allow a proof on `padded`."""
     skew: float = 0.0
@@ -369,7 +364,13 @@ def find_corrections(
     limited: FloatArray | BoolArray,
     is_counted: BoolArray,
 ) -> tuple[Places, FloatArray]:
-    """Return the rows whose losses are limited, and their corrections as columns."""
+    """Return the rows whose losses are limited, and their corrections as columns.
+
+    Safe must hold for the textbook (plain) metric as well as for the one that limits errors. A
+    correction, added to the moments of the limited losses, gives the sums of the plain losses. Its
+    squares and products are those of stable's limited loss and the plain difference between the
+    models. A wild label, which both models miss, thus adds little variance.
+    """
     plain = measure.compute_plain_losses(rows, labels)
     if plain is None:
         return np.zeros(0, dtype=np.intp), np.zeros((WIDTH, 0))

@@ -3,6 +3,8 @@
 In a random order of N pairs, the first n of the D deciding ones come with n (N - D) / (D + 1)
 others on average. Those are added without a loss. Wealth is convex in their number, so using the
 average can only lower it (Jensen).
+
+The estimates in the findings refer to all traffic.
 """
 
 from collections.abc import Iterator

@@ -1,6 +1,7 @@
 """Weighs evidence in days and groups. A proof must hold for them, and for the rows.
 
-A unit is a row of three sums: its count, and the losses of stable and of the candidate.
+The variance of a sum is estimated from its units: days or groups, whose rows may resemble each
+other. A unit is a row of three sums: its count, and the losses of stable and of the candidate.
 
 Source: MacKinnon, Nielsen, Webb 2023 (cluster jackknife); Imbens, Kolesar 2016 (degrees of
 freedom); Wilson, Hilferty 1931 (the normal score of a variance ratio).

@@ -1,6 +1,7 @@
 """Lists the reasons why labelled rows prove no safety. Every path to a verdict reads this list.
 
-If no model fits, the labels are probably wrong, and a worse model can seem equal or better.
+One check is whether a model's predictions fit the labels. If no model fits, the labels are probably
+wrong, and a worse model can seem equal or better.
 """
 
 from collections import Counter

@@ -1,4 +1,7 @@
-"""The labelled rows that the checks read, and the copies among them."""
+"""The labelled rows that the checks read, and the copies among them.
+
+Copies are recognized by their label and outputs, because the inputs are not recorded.
+"""
 
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -3,5 +3,5 @@
 A commit stores its sample as usual, and all its predictions as rows of `archive_block` (`intake`).
 The `archiver` later moves these into files. Writers therefore never wait for the archive, and need
 no Arrow. `catalog` finds the files of a request or subject. `outcomes` handles the labels and
-events of predictions outside the sample, and `held` stores them for some hours.
+events of predictions outside the sample, and holds them for some hours.
 """

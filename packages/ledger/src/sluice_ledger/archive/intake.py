@@ -1,8 +1,4 @@
-"""Queues a commit's predictions for the archive, and selects the sample for the database.
-
-The database cannot show that a deployment has predicted a row outside its sample. Once two
-deployments have predicted the same row, any row of one may therefore be a row of the other.
-"""
+"""Queues a commit's predictions for the archive, and selects the sample for the database."""
 
 import re
 from collections import Counter, defaultdict
@@ -257,7 +253,11 @@ def _encode(value: Any) -> bytes:
 def record_sharing(
     execute: Execute, existing: ExistingRows, batches: Sequence[RecordBatch], now: float
 ) -> None:
-    """Record the deployments that have a stored or new prediction of the same row."""
+    """Record the deployments that have a stored or new prediction of the same row.
+
+    The database cannot show that a deployment has predicted a row outside its sample. Once two
+    deployments have predicted the same row, any row of one may therefore be a row of the other.
+    """
     users = defaultdict[tuple[str, int], set[str]](set)
     for key, answers in existing.answers.items():
         users[key].update(one.deployment for one in answers.values())

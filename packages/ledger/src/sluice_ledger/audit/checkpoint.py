@@ -1,4 +1,4 @@
-"""Checkpoints: a log's name, size and root hash, in a note that is signed with Ed25519.
+"""Checkpoints: a log's name, size and root hash in a note that is signed with an Ed25519 key.
 
 One extension line holds the time, which shows whether a checkpoint predates a restore.
 

@@ -1,10 +1,8 @@
-"""Entries as they are stored, hashed and exported.
+"""Entries as they are stored, hashed into a Merkle tree, and exported.
 
 A leaf consists of every column that queries use, and a salted hash of the body. The body holds the
 actor and the data. It can be deleted together with its salt, which leaves the tree unchanged and
 the hash unguessable.
-
-Source: RFC 6962, section 2.1.
 """
 
 import json
@@ -239,7 +237,10 @@ def hash_leaf(data: bytes) -> bytes:
 
 
 class MerkleTree:
-    """A tree that keeps only the roots of its complete subtrees, one per set bit of its size."""
+    """A tree that keeps only the roots of its complete subtrees, one per set bit of its size.
+
+    It is append-only and needs logarithmic memory. Source: RFC 6962, section 2.1.
+    """
 
     def __init__(self, size: int = 0, subtrees: Iterable[bytes] = ()) -> None:
         """Take the subtrees' roots from the largest to the smallest."""

@@ -3,9 +3,6 @@
 Every write first updates the single row of `audit_head`, which serializes writers until they
 commit. Sequence numbers therefore have no gaps and are in commit order. The row also holds the
 tree's subtrees, so an append never depends on earlier entries, and never conceals a change to them.
-
-The original is redacted, because its hash covers the reason. Only the ledger makes the copy, so a
-token that may erase cannot change anything else.
 """
 
 import json
@@ -335,7 +332,12 @@ def _name_masked_copy(sequence: int) -> str:
 
 
 def build_masked_copy(entry: AuditEntry, mentions: Mentions) -> AuditEvent | None:
-    """Return the copy, if it differs. An edited entry gets none, which would conceal the edit."""
+    """Return the copy, if it differs. An edited entry gets none, which would conceal the edit.
+
+    The copy keeps who decided what when a subject is erased from a reason. The original is
+    redacted, because its hash covers the reason. Only the ledger makes the copy, so a token that
+    may erase cannot change anything else.
+    """
     if entry.kind not in _KINDS or entry.is_changed:
         return None
     if (data := mentions.mask_fields(entry.data)) == entry.data:

@@ -2,10 +2,6 @@
 
 Each version is a numbered SQL file in `migrations`. There are no downgrades. A migration runs in
 the transaction that records it, so after a crash it is either complete or not applied at all.
-
-The backfill runs once, in the migration's transaction, and reads each row once. With ten million
-rows, the service is unavailable for about a minute while clients buffer their records. Version 1
-stored no arrival tick, so each row's own timestamp is used, capped at the time of the migration.
 """
 
 import re
@@ -106,6 +102,11 @@ def migrate(connection: Connection) -> int:
 
 def backfill_aggregates(connection: Connection, day: date, begun: int) -> None:
     """Write the version 2 aggregates. Class and agreement counts start with the next record.
+
+    The backfill runs once, in the migration's transaction, and reads each row once. With ten
+    million rows, the service is unavailable for about a minute while clients buffer their records.
+    Version 1 stored no arrival tick, so each row's own timestamp is used, capped at the time of the
+    migration.
 
     Args:
         connection: A connection in the migration's transaction.

@@ -1,8 +1,4 @@
-"""The service's connection to its database, which may be unavailable at the start.
-
-Invariant: a future completes after the commit that contains its records, or fails with the error
-that rolled it back.
-"""
+"""The service's database connection, which may be unavailable at the start, and group commit."""
 
 import logging
 import threading
@@ -133,7 +129,13 @@ class _Submission(NamedTuple):
 
 
 class GroupCommitter:
-    """Writes submitted batches in order."""
+    """Writes submitted batches in order.
+
+    One writer thread lets concurrent requests share a commit and its fsync.
+
+    Invariant: a future completes after the commit that contains its records, or fails with the
+    error that rolled it back.
+    """
 
     def __init__(self, writer: Callable[[], Writer], most_records: int, metrics: Metrics) -> None:
         self._writer = writer

@@ -1,4 +1,7 @@
-"""Shared request handling: service components, authorization, request bodies and responses."""
+"""Shared request handling: service components, authorization, request bodies and responses.
+
+Backpressure rejects a request if its body would exceed the memory limit.
+"""
 
 import asyncio
 import inspect

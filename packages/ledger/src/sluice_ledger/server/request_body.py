@@ -1,13 +1,9 @@
 """Parses request bodies in Sluice's JSON format, or as single or batched CloudEvents.
 
-An invalid record is rejected individually, with its position. The other records are accepted.
+Records are parsed incrementally, up to the record limit. An invalid record is rejected
+individually, with its position. The other records are accepted.
 
 Source: CloudEvents 1.0.2, JSON event format, sections 3 (envelope) and 4 (batch).
-
-`time` is the default for `at`. `source` and `id` together are the default for `event_id`, because
-the specification defines them as an event's identity.
-
-Source: CloudEvents 1.0.2, section "Context Attributes".
 """
 
 import json
@@ -387,6 +383,11 @@ class CloudEvent(BaseModel):
 
 def parse_event(item: object, event_type: str) -> dict[str, Any]:
     """Return the fields of the record that an event carries.
+
+    `time` is the default for `at`. `source` and `id` together are the default for `event_id`,
+    because the specification defines them as an event's identity.
+
+    Source: CloudEvents 1.0.2, section "Context Attributes".
 
     Raises:
         ValueError: The item is not a valid event of this type. The message names the attribute.

@@ -1,15 +1,19 @@
 """The tables with the counts and pairs that gates query.
 
-The tables have the same columns as in PostgreSQL, whose migrations describe them, but no daily
-partitions. A list of errors is a BLOB of little-endian doubles.
+The tables of counts were added in version 7. They have the same columns as in PostgreSQL, whose
+migrations describe them, but no daily partitions. A list of errors is a BLOB of little-endian
+doubles.
 
-`tag` holds the segments of a row of `prediction`, and `seen`: the tick of the previous prediction
-that its user got from the deployment, -1 for a new user, or 0 without a user. A user's first
-prediction after some tick is the one whose `seen` is not after that tick. `visit` holds each user's
-latest tick.
+The tables for segments and users were added in version 6, and stay empty unless predictions have
+any. `tag` holds the segments of a row of `prediction`, and `seen`: the tick of the previous
+prediction that its user got from the deployment, -1 for a new user, or 0 without a user. A user's
+first prediction after some tick is the one whose `seen` is not after that tick. `visit` holds each
+user's latest tick.
 
 `block_tag` holds the same for a packed block, whose rows after the first have `seen` = `later`.
 `segment_waiting` counts unlabelled pairs, by the tags of `revision`.
+
+PostgreSQL's migration 13 describes the columns of the pair log and of the counts by true class.
 """
 
 _TRIGGERS = (

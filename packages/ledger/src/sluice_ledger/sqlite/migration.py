@@ -15,7 +15,7 @@ Version 4 had no packed blocks. Its rows stay unpacked.
 
 Version 5 had no segments or users. Its rows have no tags.
 
-Version 6 joined records on read. `migration.py` counts its rows once.
+Version 6 joined records on read. `backfill_counts` counts its rows once.
 
 Version 7 had no namespaces. Its rows keep their keys.
 
@@ -32,10 +32,6 @@ Version 12 had no recorded inputs. Their tables start empty.
 Version 13 had no archive. Its tables start empty.
 
 Version 14 had no scopes. Its labels and events count for every deployment.
-
-Such a file does not record where its commits ended, and a gate may hold any of them as its cursor.
-Each record is therefore counted as a commit of its own, at its original number and tick. SQL counts
-what depends only on predictions. `Tally` replays the rows that have a label or an event.
 """
 
 # ruff: noqa: S608 - all statements are built from constants
@@ -180,7 +176,13 @@ def split_statements(script: str) -> Iterator[str]:
 
 
 def backfill_counts(connection: sqlite3.Connection, parsers: Parsers) -> None:
-    """Fill the empty tables of counts. The numbers of unlabelled pairs are already there."""
+    """Fill the empty tables of counts. The numbers of unlabelled pairs are already there.
+
+    A file before version 7 does not record where its commits ended, and a gate may hold any of them
+    as its cursor. Each record is therefore counted as a commit of its own, at its original number
+    and tick. SQL counts what depends only on predictions. `Tally` replays the rows that have a
+    label or an event.
+    """
     for statement in (_COHORTS, _SEGMENT_COHORTS, _AGREEMENT):
         connection.execute(statement)
     writer = SqliteWriter(connection)

@@ -1,7 +1,10 @@
 """The tables that the monitor reads.
 
-`completion` lists served predictions that have a label, under the sequence number of whichever
-arrived last.
+The monitoring tables were added in version 4. `completion` lists served predictions that have a
+label, under the sequence number of whichever arrived last.
+
+The tables of `sluice_ledger.sql_served_rows` were added in version 9, and those of
+`sluice_ledger.input_index` in version 13.
 """
 
 MONITORING_TABLES = """

@@ -11,6 +11,12 @@ holds the first number of each tick, so a row's number determines its arrival ti
 had before they were corrected in a file before version 7.
 
 A new file gets the tables of version 6 and then those of later versions, like a migrated one.
+
+Version 5 added the table for the predictions of large requests (`predictions.py`). Version 8 added
+the tables of `sluice_ledger.namespaces`, which match those in PostgreSQL, version 10 those of
+`sluice_ledger.audit.sql`, and version 14 those of `sluice_ledger.archive`. Version 15 added the
+columns of `sluice_ledger.scopes`, and earlier records are shared. The subject tables belong to
+`sluice_ledger.subject_index` and `sluice_ledger.subject_keys`.
 """
 
 from sluice_ledger.sqlite.count_schema import COUNT_TABLES, PAIR_LOG_TABLES, TAG_TABLES

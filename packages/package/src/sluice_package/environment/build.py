@@ -1,8 +1,6 @@
 """Builds an environment with uv. Only an explicit command calls this, never a loader.
 
 An image is built with `python -m sluice_package.environment.build PYTHON_VERSION FILE`.
-
-uv can ignore a project only together with its private indexes, so a build uses a filtered copy.
 """
 
 import json
@@ -130,7 +128,10 @@ def _run_uv(*words: str, stdin: str = "") -> None:
 
 @contextmanager
 def _ignore_version_rules() -> Iterator[tuple[str, ...]]:
-    """Yield the options that make uv ignore the project's overrides and constraints."""
+    """Yield the options that make uv ignore the project's overrides and constraints.
+
+    uv can ignore a project only together with its private indexes, so a build uses a filtered copy.
+    """
     folder, settings = _find_project()
     if _VERSION_RULES.isdisjoint(settings):
         yield ()

@@ -230,7 +230,10 @@ def _stop(process: Child, connection: Connection, parent: int) -> None:
 
 
 class EnvironmentModel:
-    """An estimator with the attributes of the model that `load` returns."""
+    """An estimator with the attributes of the model that `load` returns.
+
+    The model is in a worker, which is replaced after a crash or a timeout.
+    """
 
     def __init__(
         self, requirements: Requirements, python: Path, load: Callable[[Worker], Any]

@@ -1,7 +1,4 @@
-"""Loads and calls a model with its own library, which is imported on demand.
-
-Two versions of a model in one server usually bundle different modules with the same name.
-"""
+"""Loads and calls a model with its own library, which is imported on demand."""
 
 import ast
 import importlib
@@ -184,7 +181,11 @@ def _build_feed(session: Any, rows: Any) -> dict[str, Any]:
 
 
 class OwnModules:
-    """The modules in one folder."""
+    """The modules in one folder.
+
+    They are importable only while their model is being loaded or called, because two versions of a
+    model in one server usually bundle different modules with the same name.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = str(folder)

@@ -1,4 +1,4 @@
-"""The V2 routes of one model. Their responses match those of MLServer 1.7."""
+"""The V2 routes of one model, with the responses and HTTP metric names of MLServer 1.7."""
 
 import re
 import time

@@ -1,7 +1,4 @@
-"""The life cycle of a relay: its settings, the test request, and the health of its server.
-
-Each request finds cold CPU caches, so the same work is much cheaper for many requests together.
-"""
+"""The life cycle of a relay: its settings, the test request, and the health of its server."""
 
 import asyncio
 import json
@@ -278,7 +275,11 @@ class RelayedModel(ServedModel):
 
 
 class Backlog:
-    """Short tasks that run in order. Use it only from the event loop."""
+    """Short tasks that run in order. Use it only from the event loop.
+
+    It postpones work that no response depends on. Each request finds cold CPU caches, so the same
+    work is much cheaper for many requests together.
+    """
 
     def __init__(self) -> None:
         self._tasks: list[Callable[[], None]] = []

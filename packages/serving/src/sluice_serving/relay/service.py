@@ -1,4 +1,4 @@
-"""Reads the rows and predictions of forwarded requests, and records them."""
+"""Reads and records the rows and predictions of forwarded requests, and reports failures."""
 
 import hashlib
 import json

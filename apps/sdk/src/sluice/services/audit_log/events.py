@@ -1,4 +1,7 @@
-"""Records what commands do in the audit log. An unavailable log delays an event, not a command."""
+"""Records what commands do in the audit log. An unavailable log delays an event, not a command.
+
+This module also redacts entries, and records restores that Sluice did not perform.
+"""
 
 import logging
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -1,4 +1,7 @@
-"""`sluice rollout backtest`: runs a backtest on this machine, for local mode or a cluster."""
+"""`sluice rollout backtest`: runs a backtest on this machine, for local mode or a cluster.
+
+The connection to the ledger alone decides whether a result is trusted.
+"""
 
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress

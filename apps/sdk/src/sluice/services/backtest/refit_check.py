@@ -2,8 +2,6 @@
 
 A corrupt table also corrupts its own validation. Every limit therefore comes from the stable
 model's package, which an earlier run has sealed, or from the ledger.
-
-Drift changes both results alike, while a fault in the table changes only the first.
 """
 
 from collections import Counter
@@ -99,6 +97,9 @@ def find_main_revision(served: pd.DataFrame, last_day: date) -> str:
 
 def compare_new_rows(rows: ScoredRows, served: pd.DataFrame, revisions: Sequence[str]) -> NewRows:
     """Judge the rows that are new to the stable model.
+
+    The results of served models on these rows are compared with what they achieved live. Drift
+    changes both results alike, while a fault in the table changes only the first.
 
     Args:
         rows: Their `candidate` is the stable model, and their `stable` may be an earlier one.

@@ -1,4 +1,7 @@
-"""Names, lists, opens, verifies and expires the backups in a repository."""
+"""Names, lists, describes, opens, verifies and expires the backups in a repository.
+
+The result of a backup's last verification is stored next to its manifest.
+"""
 
 import io
 import re

@@ -1,12 +1,9 @@
-"""Backs up Sluice's Kubernetes objects as compressed JSON Lines.
+"""Backs up Sluice's Kubernetes objects as compressed JSON Lines, and restores them.
 
 An object and its status cannot be created in one request. The operator would treat a
 ModelDeployment without a status as new and give all traffic to the model in its spec, which may be
 a candidate or a rejected model. Each deployment is therefore created with an annotation that makes
 the operator and monitor ignore it until its status and records are restored.
-
-A backup does not show how a rollout continued, and its candidate may have been rolled back since.
-An unfinished rollout is therefore restored as a rollback in progress, which the operator completes.
 """
 
 import gzip
@@ -414,7 +411,12 @@ def _list(cluster: KubernetesClient, kind: Kind, namespaces: Sequence[str]) -> I
 
 
 def build_deployment_status(saved: Mapping[str, Any], backup: str, now: str) -> Plain:
-    """Return a status that routes all traffic to a fully rolled-out revision, or {} if none."""
+    """Return a status that routes all traffic to a fully rolled-out revision, or {} if none.
+
+    A backup does not show how a rollout continued, and its candidate may have been rolled back
+    since. An unfinished rollout is therefore restored as a rollback in progress, which the operator
+    completes.
+    """
     if not saved.get("stable"):
         return {}
     status = {key: saved[key] for key in _MEMORY if key in saved}

@@ -1,4 +1,7 @@
-"""Runs the PostgreSQL client programs of a major version against a suitable server."""
+"""Runs the PostgreSQL client programs of a major version against a suitable server.
+
+A connection pooler that shares one server session between its clients is not suitable.
+"""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""Decides which entries of a pg_dump archive a restore requires, attempts and skips.
+"""Reads a pg_dump archive, and decides which entries a restore requires, attempts and skips.
 
 A dump also has objects of the database's administrator, such as extensions, monitoring schemas,
 event triggers and publications. The new database may already have them, or its owner may not be

@@ -63,7 +63,10 @@ _SETTINGS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class ScratchServer:
-    """A running server, which holds one database at a time."""
+    """A running server, which holds one database at a time.
+
+    It listens only on a private Unix socket.
+    """
 
     folder: Path
 

@@ -135,6 +135,8 @@ def compare_by_date(
 ) -> ComparisonResult:
     """Compare with the stated time column, or else with each one that the table seems to have.
 
+    The time column matters because the rows of one day are not independent.
+
     Raises:
         InvalidInputError: The verdict depends on which column is the time.
     """

@@ -302,6 +302,8 @@ def read_files(
     """Return the rows that have a value in any of the columns. `texts` never become numbers.
 
     The first of the names is that of the labels.
+
+    Line numbers are not kept, which saves memory.
     """
     if stated == TableFormat() and _are_text(files, stated):
         with suppress(pa.ArrowInvalid):  # the general reader handles or reports all other cases

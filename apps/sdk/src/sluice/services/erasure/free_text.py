@@ -1,8 +1,4 @@
-"""Finds the subjects of an erasure in free text, and masks them where that is possible.
-
-In a cluster, a reason is immutable and only controllers write a status. A rollout's record is never
-changed, because the digests that `sluice rollout replay` checks cover the reasons.
-"""
+"""Finds the subjects of an erasure in free text, and masks them or names where they remain."""
 
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -189,7 +185,12 @@ def _describe_entry(entry: AuditEntry) -> str:
 
 
 def erase_objects(search: TextSearch, erasure: Erasure) -> Removal | None:
-    """Search the target's namespace, and each other one that shares its audit log."""
+    """Search the target's namespace, and each other one that shares its audit log.
+
+    Only the objects of local mode are masked. In a cluster, a reason is immutable and only
+    controllers write a status. A rollout's record is never changed, because the digests that
+    `sluice rollout replay` checks cover the reasons.
+    """
     installation = choose_installation(erasure.target)
     if not installation.exists():
         return None

@@ -1,4 +1,7 @@
-"""Erases subjects, applies the erasure list again, and removes subjects from it."""
+"""Erases subjects, applies the erasure list again, and removes subjects from it.
+
+A copy of the erasure list is kept apart from the ledger.
+"""
 
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -42,6 +42,8 @@ class KeptLists:
 
     Users share the lists, but each result follows a watch or a list with the user's own
     credentials. Both rights include reading all objects of the namespace, so a list grants nothing.
+
+    Lists are kept between requests, so that only changes are read.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:

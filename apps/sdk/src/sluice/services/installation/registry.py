@@ -1,4 +1,4 @@
-"""A model registry, and the one that the user's variables select."""
+"""A model registry, the one that the user's variables select, and access for local serving."""
 
 import re
 from collections.abc import Callable, Iterator, Mapping

@@ -1,4 +1,7 @@
-"""What the steps of the form's pipelines do, with plain arguments and without Kubeflow."""
+"""What the steps of the form's pipelines do, with plain arguments and without Kubeflow.
+
+A deployment from the form changes no rollout policy.
+"""
 
 import re
 import shutil

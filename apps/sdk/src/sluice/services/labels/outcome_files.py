@@ -1,4 +1,7 @@
-"""Reads labels and events from a table, and detects what spreadsheets do to them."""
+"""Reads labels and events from a table, and detects what spreadsheets do to them.
+
+The records are held on disk until all of them have been checked.
+"""
 
 import pickle
 import re

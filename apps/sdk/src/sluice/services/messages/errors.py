@@ -1,4 +1,7 @@
-"""Translates the errors of Sluice's units into messages and public exceptions."""
+"""Translates the errors of Sluice's units into messages and public exceptions.
+
+A known error is shown as a message instead of a traceback.
+"""
 
 import errno
 import re

@@ -1,8 +1,4 @@
-"""Shows the commands and options of a `Text` as the calls and arguments of the Python API.
-
-Statuses, responses, step reports and logs hold plain strings. Their formats are released, and
-another version of Sluice may have written them. Other messages are not parsed.
-"""
+"""Shows the commands and options of a `Text` as the calls and arguments of the Python API."""
 
 import re
 import shlex
@@ -135,7 +131,11 @@ def _to_argument(name: str, value: str) -> str:
 
 
 def parse_stored(text: str) -> Text:
-    """Return a text with its parts."""
+    """Find the commands and options in a text that was stored without its parts.
+
+    Statuses, responses, step reports and logs hold plain strings. Their formats are released, and
+    another version of Sluice may have written them. Other messages are not parsed.
+    """
     if isinstance(text, Text):
         return text
     pieces = enumerate(_ADVICE.split(text))

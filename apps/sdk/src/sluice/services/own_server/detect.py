@@ -1,4 +1,4 @@
-"""Finds the rows, predictions and scores in one request and its response.
+"""Reads a sample request and its response, and finds their rows, predictions and scores.
 
 Whatever one response cannot show is an error that names the option to pass.
 """

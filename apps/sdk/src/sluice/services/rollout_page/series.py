@@ -2,9 +2,10 @@
 
 Times are seconds since the epoch.
 
-A day of passes takes minutes to replay. However, each journal page starts with the complete status,
-and so does each pass after a restart. These snapshots give the outline of a long attempt. The
-newest pages are also replayed for detail, a bounded part in each request.
+The journal is not replayed in full, because a day of passes takes minutes to replay. However, each
+journal page starts with the complete status, and so does each pass after a restart. These snapshots
+give the outline of a long attempt. The newest pages are also replayed for detail, a bounded part in
+each request.
 """
 
 import hashlib

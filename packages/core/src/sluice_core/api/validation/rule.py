@@ -1,4 +1,4 @@
-"""The type of an admission rule."""
+"""The type of an admission rule, and the days and weeks in its durations."""
 
 import re
 from collections.abc import Callable, Iterator
@@ -28,7 +28,7 @@ class Rule:
     cel: str
     """The expression that the API server evaluates. True means valid.
 
-    `duration(...)` also reads days and weeks, and returns nanoseconds. See `rule.py`.
+    `duration(...)` also reads days and weeks, and returns nanoseconds. See `expand_durations`.
 
     Source: https://kubernetes.io/docs/reference/using-api/cel/
     """
@@ -71,7 +71,10 @@ class SectionRules(Generic[Section]):
 
 
 def expand_durations(rule: str) -> str:
-    """Replace each `duration(...)` in a rule with an expression for its nanoseconds."""
+    """Replace each `duration(...)` in a rule with an expression for its nanoseconds.
+
+    This adds days and weeks, because CEL's own largest unit is the hour.
+    """
     return _CALL.sub(_expand_call, _IS_POSITIVE.sub(r"\1.matches('[1-9]')", rule))
 
 

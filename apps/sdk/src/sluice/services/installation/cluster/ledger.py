@@ -1,4 +1,7 @@
-"""Opens the ledger of a cluster."""
+"""Opens the ledger of a cluster.
+
+A server that reads on behalf of users has a token of its own.
+"""
 
 import copy
 import os

@@ -1,8 +1,4 @@
-"""Reads what is new in a folder, a lake table or a query since the last run.
-
-A row can be added, changed or removed at any watermark. Only a checksum of the rows shows each of
-these changes, and databases have no common function for one, so the rows themselves are read.
-"""
+"""Reads what is new in a folder, a lake table or a query since the last run."""
 
 import time
 from collections.abc import Callable, Iterator
@@ -198,6 +194,10 @@ def read_query(
     all_rows: bool,
 ) -> Changes:
     """Stage the rows. Unless `all_rows` is set, it leaves out a large and old history.
+
+    A row can be added, changed or removed at any watermark. Only a checksum of the rows shows each
+    of these changes, and databases have no common function for one, so the rows themselves are
+    read.
 
     Raises:
         SourceError: The database is unavailable, or rejects the login or the query.

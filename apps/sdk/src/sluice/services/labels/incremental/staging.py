@@ -1,12 +1,8 @@
 """Holds the rows of an import on disk, and recognizes those that an earlier run has submitted.
 
-The ledger cannot do that: it forgets expired labels, and a person may have corrected others.
-
-The rows form a log, whose full pages never change. An entry has the hash of what a row labels, the
-hash of the whole row, and its rank. An entry without a rank cancels the earlier ones of its row.
-
-A run sends its rows in random order, and appends them by rank at its end. Until then, a journal has
-the entries of each acknowledged batch, from which the next run recovers if this one is interrupted.
+Rows are staged, so that the source is released before the first submission. `RowLog` remembers
+them, to recognize them in a file or range that has changed. The ledger cannot do that: it forgets
+expired labels, and a person may have corrected others.
 """
 
 # ruff: noqa: S608 - only numbers are interpolated
@@ -230,7 +226,16 @@ class RecentRows(BaseModel):
 
 
 class RowLog:
-    """The log of one import. Every method raises `LedgerError` if the ledger is unavailable."""
+    """The log of one import. Every method raises `LedgerError` if the ledger is unavailable.
+
+    The rows form a log, whose full pages never change. An entry has the hash of what a row labels,
+    the hash of the whole row, and its rank. An entry without a rank cancels the earlier ones of its
+    row.
+
+    A run sends its rows in random order, and appends them by rank at its end. Until then, a journal
+    has the entries of each acknowledged batch, from which the next run recovers if this one is
+    interrupted.
+    """
 
     def __init__(self, ledger: MonitoringStore, name: str) -> None:
         self._ledger, self._name, self._batches = ledger, name, 0
