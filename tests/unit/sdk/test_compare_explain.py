@@ -71,6 +71,18 @@ def test_a_range_of_dates_is_a_finding_but_one_day_is_not(days, where):
     assert [one.where for one in explain(rows, time="day").explanation] == where
 
 
+@pytest.mark.parametrize("is_text", [False, True])
+def test_input_with_dates_is_searched_by_range(is_text):
+    days = pd.to_datetime(np.arange(6000) % 60, unit="D", origin="2025-01-01").to_series()
+    days.iloc[::7] = pd.NaT
+    rows = build_rows(lambda _: days >= "2025-02-15")
+    rows["signup"] = (days.dt.strftime("%Y-%m-%d") if is_text else days).to_numpy()
+    rows["day"] = pd.to_datetime(rows.index // 100, unit="D", origin="2026-01-01")
+    (found,) = explain(rows, time="day").explanation
+    assert found.where == "signup >= 2025-02-15"
+    assert found.example_rows[0]["signup"].startswith("2025-0")
+
+
 def test_json_has_figures_that_pandas_reproduces(tmp_path):
     rows = build_rows(lambda rows: rows["region"] == "north")
     (found,) = json.loads(run(rows, tmp_path, "--explain", "-o", "json"))["explanation"]

@@ -17,8 +17,6 @@ MIN_ROWS: Final = 5
 MISSING, RARE, FIRST = 0, 1, 2
 """The bin of missing values, that of rare categories, and the first of all others."""
 _MAX_RANGES, _MAX_CATEGORIES, _SAMPLE_ROWS = 64, 4000, 2**15
-DATE: Final = "date"
-"""The name of a row's day in a condition."""
 _SHOWN_VALUES: Final = 5
 _ID_NAME: Final = re.compile(r"(^|[\W_])(?i:id|uuid|key|index|row|unnamed)($|[\W_])|[a-z]I[Dd]$|^$")
 
@@ -43,6 +41,7 @@ class BinnedColumn:
     """Whether each bin has one value."""
     is_label: bool = False
     is_text: bool = False
+    is_date: bool = False
 
 
 class Condition(NamedTuple):
@@ -136,11 +135,12 @@ def bin_numbers(name: str, numbers: FloatArray) -> Iterator[BinnedColumn]:
         yield build(repeated, is_ordered=False)
 
 
-def bin_dates(days: FloatArray) -> Iterator[BinnedColumn]:
+def bin_dates(name: str, days: FloatArray) -> Iterator[BinnedColumn]:
     """Yield the ranges of days since 1970."""
-    for one in bin_numbers(DATE, days):
+    for one in bin_numbers(name, days):
         if one.is_ordered:
-            yield replace(one, values=[str(np.datetime64(int(day), "D")) for day in one.values])
+            dates = [str(np.datetime64(int(day), "D")) for day in one.values]
+            yield replace(one, values=dates, is_date=True)
 
 
 def _is_identifier(name: str, values: FloatArray, rows: int) -> bool:

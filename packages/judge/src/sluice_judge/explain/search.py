@@ -54,7 +54,7 @@ class LossRows:
     """The baseline's loss on each row, and then the model's. Both are finite."""
     measure: str
     inputs: Iterable[tuple[str, Values | Categories]] = ()
-    """Each is read once and not kept. "" and NaN are missing values."""
+    """Each is read once and not kept. "" and NaN are missing values. Dates are `datetime64[D]`."""
     labels: Values | None = None
     predictions: Values | None = None
     """Those of the model whose loss is explained."""
@@ -91,7 +91,7 @@ def explain_loss(rows: LossRows) -> Explanation:
     columns, test = list(_bin_columns(rows, skipped)), _Test(rows)
     days = rows.days if rows.has_dates else None
     is_long = days is not None and len(np.unique(days)) >= _MIN_UNITS
-    dates = [*conditions.bin_dates(np.asarray(days, dtype=float))] if is_long else []
+    dates = [*conditions.bin_dates("date", np.asarray(days, dtype=float))] if is_long else []
     findings = _describe_all(rows, list(_search([*columns, *dates], test)))
     is_even = not findings and test.score(np.arange(count), np.arange(0)) >= _EVEN_SCORE
     inputs = len({one.name for one in columns if not one.is_label})
@@ -166,9 +166,12 @@ def _bin_columns(rows: LossRows, skipped: list[str]) -> Iterator[BinnedColumn]:
     if rows.is_candidate is None and (rows.losses[0] > rows.losses[1]).any():
         outcomes += [*rows.losses[:, ::step], *np.sqrt(np.abs(rows.losses[:, ::step]))]
     for name, values in rows.inputs:
-        if isinstance(values, Categories) or values.dtype.kind != "f":
+        if isinstance(values, Categories) or values.dtype.kind not in "fM":
             categories = conditions.encode(values)
             sample, found = categories.codes[::step], [conditions.bin_categories(name, categories)]
+        elif values.dtype.kind == "M":
+            days = (values - np.datetime64(0, "D")) / np.timedelta64(1, "D")
+            sample, found = days[::step], list(conditions.bin_dates(name, days))
         else:
             sample, found = values[::step], list(conditions.bin_numbers(name, values))
         found = list(filter(_varies, found))
@@ -280,7 +283,7 @@ def _search(columns: Sequence[BinnedColumn], test: _Test) -> Iterator[tuple[Segm
         else:
             return
         left = np.flatnonzero(is_left)
-        if any(one.column.name == conditions.DATE for one in segment):  # a half lacks some days
+        if any(one.column.is_date for one in segment):  # a half lacks some days
             segment = Scan(columns, left, test.extra[left]).adjust(segment).segment
         inside = left[match(segment, left)]
         is_class = segment[0].column.is_label

@@ -178,7 +178,7 @@ def _find_dates(data: Any, options: CompareOptions) -> dict[str, Any]:
     ):  # the comparison reports whatever concerns its own columns
         for name, cells in iter_first_rows(data, stated):
             is_free = fold_name(name) not in used and not _OTHER_TIME.search(name)
-            if is_free and _holds_dates(name, cells, stated):
+            if is_free and holds_dates(name, cells, stated):
                 found[name] = name
     index = getattr(options.label if data is None else data, "index", None)
     if isinstance(index, pd.DatetimeIndex) and not _OTHER_TIME.search(str(index.name)):
@@ -202,7 +202,7 @@ def iter_first_rows(data: Any, stated: TableFormat) -> Iterator[tuple[str, pa.Ch
     yield from zip(table.column_names, table.slice(0, _SAMPLE_ROWS).columns, strict=True)
 
 
-def _holds_dates(name: str, cells: pa.ChunkedArray, stated: TableFormat) -> bool:
+def holds_dates(name: str, cells: pa.ChunkedArray, stated: TableFormat) -> bool:
     """Only the name shows that 1.2.10 or 45292 is a date, and not a version or an amount."""
     needed = _MOSTLY * max(len(cells), 1)
     if is_time(cells.type):

@@ -8,7 +8,6 @@ from typing import Any, Final
 import numpy as np
 import pyarrow.compute as pc
 from sluice_base.errors import CodedError
-from sluice_components.table.times import is_time
 from sluice_core.api.metric import Metric
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Verdict
@@ -18,13 +17,14 @@ from sluice_judge.explain.losses import choose_gate, explain_table
 from sluice_judge.explain.result import Explanation, Finding
 from sluice_judge.gates import build_gate_query
 from sluice_judge.pairs.rows import Values
+from sluice_judge.pairs.unit_keys import DAY_SECONDS
 from sluice_judge.policy import build_main_gate
 from sluice_judge.tables import PairTable
 from sluice_package.portable.fields import fold_name
 
 from sluice.errors import InvalidInputError
 from sluice.services.compare.column import Column
-from sluice.services.compare.context import iter_first_rows
+from sluice.services.compare.context import holds_dates, iter_first_rows, read_times
 from sluice.services.compare.options import ROLES, CompareOptions
 from sluice.services.compare.sources import is_source, parse_format, read_inputs
 
@@ -67,16 +67,12 @@ def explain_comparison(
 
 
 def _read_inputs(data: Any, options: CompareOptions, rows: int) -> dict[str, Column]:
-    """Read the columns that are not outcomes, predictions, times or groups."""
+    """Read the columns that are not outcomes, predictions, the time or the group."""
     given = {role: one for role in ROLES if isinstance(one := getattr(options, role), str)}
     segments = [one for one in options.segments.values() if isinstance(one, str)]
     used, stated = dict.fromkeys((*given.values(), *segments)), parse_format(options.source)
     taken = {fold_name(one) for role, one in given.items() if role != "weight"}
-    names = [
-        name
-        for name, cells in iter_first_rows(data, stated)
-        if fold_name(name) not in taken and not is_time(cells.type)
-    ]
+    names = [name for name, _ in iter_first_rows(data, stated) if fold_name(name) not in taken]
     columns = read_inputs(data, names, [*used], stated) if names else {}
     if any(len(one.cells) != rows for one in columns.values()):
         raise InvalidInputError(
@@ -87,8 +83,10 @@ def _read_inputs(data: Any, options: CompareOptions, rows: int) -> dict[str, Col
 
 
 def _to_values(column: Column) -> Values | Categories:
-    """Read a column as numbers if all of its cells are. Codes such as 007 stay text."""
+    """Read a column as dates or numbers if all of its cells are. Codes such as 007 stay text."""
     with suppress(InvalidInputError, CodedError):
+        if not column.is_numeric and holds_dates(column.name, column.sample, column.format):
+            return np.floor(read_times(column, []) / DAY_SECONDS).astype("datetime64[D]")
         if len(column.sample) and column.is_numeric and not _has_leading_zeros(column):
             return column.numbers
     if column.cells.null_count == len(column.cells):
