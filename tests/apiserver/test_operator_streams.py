@@ -12,7 +12,7 @@ from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import DEPLOYMENT, MODEL_DEPLOYMENT, POD, SECRET
 from sluice_operator.kube.rbac import build_stream_rules
-from sluice_streams.deployment import load_settings
+from sluice_streams.settings import load_settings
 from support.charts.helm import alone, named, rendered
 from support.eventually import eventually
 from support.kube.shared_plane import borrow_control_plane

@@ -14,7 +14,8 @@ from sluice_ledger.errors import StoreError
 from sluice_ledger.monitoring import PAGE_ROWS
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_streams.__main__ import list_workers
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
+from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus, supervise
 from support.eventually import eventually
 from support.kafka.broker import Record

@@ -5,8 +5,9 @@ import time
 import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from sluice_core.api.serving import Stream
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.reader import open_reader
+from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.errors import TopicError
 from support.eventually import eventually

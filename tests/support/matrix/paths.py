@@ -43,13 +43,14 @@ from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from sluice_package.summary import summarize
 from sluice_serving.record_batch import BatchScorer, RecordBatch, build_document
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.ledger.outcomes import LABELS, Outcome, parse_outcomes, submit_outcomes
 from sluice_streams.scoring.batch import Reply
 from sluice_streams.scoring.messages import LEDGER_HEADER, Outgoing
 from sluice_streams.scoring.recorder import append_predictions, read_predictions
 from sluice_streams.scoring.records import Record, RecordParser
 from sluice_streams.scoring.scorer import Scorer
+from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.formats import Decoder
 

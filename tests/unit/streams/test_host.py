@@ -7,14 +7,9 @@ from pathlib import Path
 
 import pytest
 from sluice_core.errors import SpecError
-from sluice_streams.deployment import (
-    STALE_SECONDS,
-    DeploymentWatch,
-    Settings,
-    load_settings,
-    open_source,
-)
+from sluice_streams.deployment import STALE_SECONDS, DeploymentWatch, open_source
 from sluice_streams.host import Host, build_response
+from sluice_streams.settings import Settings, load_settings
 from sluice_streams.worker import NOTICE_SECONDS, Context, WorkerStatus
 from support.eventually import eventually
 
@@ -22,7 +17,7 @@ FREEZE = """
 import ctypes, sys, threading
 from sluice_streams import host
 from sluice_streams.deployment import DeploymentWatch, open_source
-from sluice_streams.deployment import Settings
+from sluice_streams.settings import Settings
 
 def hold_the_gil(*_):
     ctypes.PyDLL(None).sleep(600)

@@ -6,9 +6,9 @@ from contextlib import closing
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
-from sluice_streams.deployment import Settings
 from sluice_streams.scoring.batch import MAX_BODY_BYTES, ModelClient, ModelUnavailableError
 from sluice_streams.scoring.records import Record
+from sluice_streams.settings import Settings
 
 
 class Mesh(BaseHTTPRequestHandler):

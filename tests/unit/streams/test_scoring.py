@@ -11,7 +11,7 @@ from confluent_kafka import Message
 from sluice_core.api.serving import Stream
 from sluice_ledger.batch import digest_user
 from sluice_operator.gateway import users as gateway
-from sluice_streams.deployment import STALE_SECONDS, DeploymentWatch, Settings
+from sluice_streams.deployment import STALE_SECONDS, DeploymentWatch
 from sluice_streams.scoring.batch import (
     MAX_STRIKES,
     BatchScorer,
@@ -27,6 +27,7 @@ from sluice_streams.scoring.routes import Routes, UserHash, split_records
 from sluice_streams.scoring.scorer import MAX_RECORDS, MIN_RECORDS, Scorer, choose_limit
 from sluice_streams.scoring.shadow import MAX_WAITING_BATCHES
 from sluice_streams.scoring.users import SLOT_MS, UserCounter
+from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.errors import TopicError
 from sluice_topics.formats import Decoded, Decoder

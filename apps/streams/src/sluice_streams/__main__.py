@@ -13,12 +13,13 @@ from sluice_core.controller.log import configure_logging
 from sluice_core.text import format_message
 from sluice_kube.errors import SluiceError
 
-from sluice_streams.deployment import DeploymentWatch, load_settings, open_source
+from sluice_streams.deployment import DeploymentWatch, open_source
 from sluice_streams.host import Host, build_response
 from sluice_streams.ledger.consumer import list_consumers
 from sluice_streams.ledger.publisher import LogPublisher
 from sluice_streams.scoring.recorder import record_results
 from sluice_streams.scoring.scorer import Scorer
+from sluice_streams.settings import load_settings
 from sluice_streams.worker import SCORER, Context, Worker
 
 YOUNG_OBJECTS = 50_000

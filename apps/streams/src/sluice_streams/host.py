@@ -16,7 +16,8 @@ from prometheus_client.registry import Collector
 from sluice_core.controller.health import Response, build_json_response
 from typing_extensions import override
 
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
+from sluice_streams.settings import Settings
 from sluice_streams.worker import (
     SCORER,
     Context,

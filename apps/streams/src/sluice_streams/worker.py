@@ -14,7 +14,8 @@ from sluice_core.text import format_message
 from sluice_ledger.interface import Ledger
 from sluice_ledger.url import open_ledger
 
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
+from sluice_streams.settings import Settings
 
 NOTICE_SECONDS = 3600.0
 """How long the status shows an event that did not stop the worker."""

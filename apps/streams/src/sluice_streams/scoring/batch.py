@@ -13,9 +13,10 @@ import orjson
 from sluice_base.network import open_client
 from sluice_core.api.backends import SERVER_PORT, BackendType, name_server
 
-from sluice_streams.deployment import DeploymentWatch, Settings
+from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.scoring.records import Record, Rejection
 from sluice_streams.scoring.routes import Routes, UserHash, split_records
+from sluice_streams.settings import Settings
 
 OK, REJECTED, FAILED = OUTCOMES = ("ok", "rejected", "failed")
 FAN_OUT = 8

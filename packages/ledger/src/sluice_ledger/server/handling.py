@@ -148,12 +148,13 @@ class Application(FastAPI):
             body = inspect.signature(handle).parameters.get("body")
             if model := schema or (body and body.annotation):
                 self._bodies[path] = model
+            named: dict[str, Any] = {"name": handle.__name__, **options}
             self.add_api_route(
                 path,
                 self._pass_body(handle) if body else handle,
                 methods=[method],
                 dependencies=[Depends(require_scope(self.service, *scopes))],
-                **{"name": handle.__name__} | options,
+                **named,
             )
             return handle
 
