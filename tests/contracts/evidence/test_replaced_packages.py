@@ -74,7 +74,7 @@ def api(tmp_path_factory):
 
 @pytest.fixture
 def stage(api, monkeypatch):
-    monkeypatch.setattr(server_facts, "REFRESH_SECONDS", 0.001)
+    monkeypatch.setattr(server_facts, "PACKAGES_REFRESH_SECONDS", 0.001)
     PACKAGES.clear()
     eventually(lambda: not server_facts.read_digests(api, {}))
     stage = ScrapedStage(api)
