@@ -197,7 +197,7 @@ def test_the_console_compares_the_waiting_model_with_the_stable_one(production, 
         return page
 
     page = eventually(read_packages, within=60, every=1.0)
-    assert "scores better" in page["tally"]  # the stable model's metrics are only in its package
+    assert page["tally"].endswith(f"against {MODEL}/1 was Safe.")
     assert "side" in page["protected-1"]
     assert ("approve-owner" in page) == (place == "local")
 
