@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from sluice_core.api.crd import ROLLOUT_ACTION, ROLLOUT_RUN, Resource, build_schema
+from sluice_core.api.crd import ROLLOUT_ACTION, ROLLOUT_RUN, build_schema
 from support.admission.objects import Document, action, run
 from support.admission.schema_mutation import Mutation, fields, mutations, places, shape
 from support.kube.control_plane import ControlPlane
@@ -26,7 +26,7 @@ GOOD = {
 }
 
 
-def spec_of(resource: Resource):
+def spec_of(resource):
     return build_schema(resource)["properties"]["spec"]
 
 

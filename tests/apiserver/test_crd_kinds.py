@@ -8,7 +8,7 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from sluice_core.api.crd import RESOURCES, Resource, build_schema
+from sluice_core.api.crd import RESOURCES, build_schema
 from sluice_core.api.load import parse, parse_template
 from sluice_core.api.status import (
     ConditionStatus,
@@ -149,7 +149,7 @@ def test_kubectl_explain_shows_our_field_description(
 
 @pytest.mark.parametrize("resource_", RESOURCES, ids=lambda resource: resource.plural)
 def test_a_kind_is_found_by_its_short_name_and_its_category(
-    resource_: Resource, control_plane: ControlPlane, client
+    resource_, control_plane: ControlPlane, client
 ) -> None:
     told = control_plane.kubectl("api-resources", "--categories", "sluice", "--no-headers")
     rows = (line.split() for line in told.stdout.splitlines())

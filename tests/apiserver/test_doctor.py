@@ -18,8 +18,9 @@ import yaml
 from sluice import Client
 from sluice.services.doctor.crds import SELDON_2
 from sluice.services.doctor.diagnosis import diagnose
+from sluice.services.doctor.group import Group
 from sluice.services.doctor.reader import Reader
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_base.version import VERSION
 from sluice_kube.client import KubernetesClient

@@ -15,10 +15,9 @@ from sluice_core.api.retraining import Retraining
 from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.client import KubernetesClient
 from sluice_kube.login import login
-from sluice_kube.resources import MODEL_DEPLOYMENT, POD, TRAINING_RUN, Kind
+from sluice_kube.resources import JOB, MODEL_DEPLOYMENT, POD, TRAINING_RUN, Kind
 from sluice_monitor.retraining.job import (
     CRON_JOB,
-    JOB,
     OUT_OF_MEMORY,
     JobLauncher,
     build_cluster_retrainer,

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 import yaml
 from sluice.services.doctor.diagnosis import diagnose
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 from sluice_core.local.process import Process
 from sluice_ledger.url import sqlite_url

@@ -15,8 +15,9 @@ from sluice_monitor.retraining.launcher import Request
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.local_mode.home import Home
 from sluice_package.package import ModelPackage
-from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.runner import run_local
 from sluice_pipelines.verification import make_again
+from sluice_pipelines.workspace import Workspace
 from support.cli.command_line import sluice
 from support.data.people import ERASED, KEPT, find_text, write_people
 

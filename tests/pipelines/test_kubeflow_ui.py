@@ -16,8 +16,9 @@ from sluice_components.project.load import load_project
 from sluice_components.registry import connect, newest_version
 from sluice_package.history import read_history
 from sluice_package.package import ModelPackage
-from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.runner import run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
+from sluice_pipelines.workspace import Workspace
 from support.kubeflow.local_runner import use_local_kubeflow
 from support.kubeflow.metadata import pass_metadata_like_the_backend
 from support.models.stages import build_project

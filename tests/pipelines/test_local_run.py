@@ -15,9 +15,10 @@ from sluice_components.registry import set_champion, version_by_alias
 from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import TrainingResult, Workspace, run_local
+from sluice_pipelines.runner import TrainingResult, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
+from sluice_pipelines.workspace import Workspace
 from support.data.training_projects import tumour_project, tumour_rows
 from support.eventually import eventually
 from support.kubeflow.local_runner import use_local_kubeflow

@@ -10,7 +10,8 @@ from sluice_components.project.config import Project
 from sluice_components.project.load import load_project
 from sluice_components.registry import connect, folder_at
 from sluice_package.package import ModelPackage
-from sluice_pipelines.runner import TrainingResult, Workspace, run_local
+from sluice_pipelines.runner import TrainingResult, run_local
+from sluice_pipelines.workspace import Workspace
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 

@@ -9,9 +9,10 @@ from sluice_components.registry import set_champion
 from sluice_package.history import read_history
 from sluice_package.package import ModelPackage
 from sluice_pipelines.result_text import format_rows
-from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.runner import run_local
 from sluice_pipelines.settings import ClusterSettings
 from sluice_pipelines.verification import make_again
+from sluice_pipelines.workspace import Workspace
 from support.models.mlflow_server import mlflow_server
 from support.models.stages import build_project
 

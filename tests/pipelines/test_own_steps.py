@@ -6,9 +6,10 @@ from sluice_components.registry import connect
 from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.runner import run_local
 from sluice_pipelines.train import training_pipeline
 from sluice_pipelines.verification import make_again
+from sluice_pipelines.workspace import Workspace
 from support.data.training_projects import tumour_project, tumour_rows
 from support.kubeflow.local_runner import use_local_kubeflow
 from support.kubeflow.metadata import pass_metadata_like_the_backend

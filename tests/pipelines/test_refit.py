@@ -5,7 +5,8 @@ from sluice_components.evaluation_report import ChampionResult
 from sluice_components.registry import set_champion
 from sluice_package.package import ModelPackage
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import Workspace, run_local
+from sluice_pipelines.runner import run_local
+from sluice_pipelines.workspace import Workspace
 from support.data.training_projects import tumour_project
 
 pytestmark = pytest.mark.integration

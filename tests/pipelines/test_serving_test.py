@@ -10,10 +10,11 @@ from sluice_cli.training import train_with_progress
 from sluice_components.registry import connect
 from sluice_monitor.retraining.launcher import Request
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
+from sluice_pipelines.arguments import build_arguments
 from sluice_pipelines.child_processes import find_descendants
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.settings import ClusterSettings
-from sluice_pipelines.train import ClusterTarget, build_arguments
+from sluice_pipelines.train import ClusterTarget
 from support.data.training_projects import tumour_project, write_tumour_project
 from support.messages import assert_message
 

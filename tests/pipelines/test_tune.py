@@ -6,8 +6,9 @@ from sluice_package.package import ModelPackage
 from sluice_pipelines.local_steps import LocalSteps
 from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.progress import StepState
-from sluice_pipelines.runner import Workspace, build_result, run_local
+from sluice_pipelines.runner import build_result, run_local
 from sluice_pipelines.train import ClusterTarget, training_graph
+from sluice_pipelines.workspace import Workspace
 from support.data.training_rows import trips
 from support.messages import assert_message
 from support.models.package_making import trip_project

@@ -12,8 +12,9 @@ from sluice_components.registry import connect
 from sluice_package.package import ModelPackage
 from sluice_package.seal import seal
 from sluice_pipelines.errors import RecordError
-from sluice_pipelines.runner import TrainingResult, Workspace
+from sluice_pipelines.runner import TrainingResult
 from sluice_pipelines.verification import STEPS, make_again
+from sluice_pipelines.workspace import Workspace
 from support.data.training_projects import tumour_rows
 from support.messages import assert_message, raises
 from typer.testing import CliRunner

@@ -6,7 +6,6 @@ from datetime import timedelta
 import pytest
 from sluice_operator.controller.engines import ENGINES
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.queries import MetricNames
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 from support.eventually import eventually
@@ -90,7 +89,7 @@ def test_every_kind_of_series_counts_what_was_served(server, shared, exporter, l
     assert found == {(name, metric): wanted[metric] for name, metric in cursors}
 
 
-def dialects() -> dict[str, MetricNames]:
+def dialects():
     """Return every set of metric names that the settings can select."""
     return {
         f"{backend.value} {series}": dialect

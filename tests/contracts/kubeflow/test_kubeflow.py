@@ -15,8 +15,7 @@ import pytest
 from kfp import Client, compiler, dsl
 from sluice_components.image import IMAGE
 from sluice_pipelines.errors import KubeflowNotFoundError
-from sluice_pipelines.kubeflow.client import Kubeflow, UploadedVersion
-from sluice_pipelines.kubeflow.run_status import RunStatus
+from sluice_pipelines.kubeflow.client import Kubeflow
 from sluice_pipelines.manifest import compile_pipeline
 from support.data.training_projects import tumour_project
 from support.eventually import eventually
@@ -52,7 +51,7 @@ def name() -> str:
 
 
 @pytest.fixture(scope="module")
-def uploaded(kubeflow, name, text) -> UploadedVersion:
+def uploaded(kubeflow, name, text):
     return kubeflow.upload(name, text)
 
 
@@ -153,7 +152,7 @@ def test_a_step_whose_program_fails_is_retried(double, kubeflow, name) -> None:
     assert seen.workflow
 
 
-def ended(kubeflow: Kubeflow, run: str) -> RunStatus | None:
+def ended(kubeflow: Kubeflow, run: str):
     """Return the run once it has ended."""
     seen = kubeflow.get_run_status(run)
     return seen if seen.has_ended else None

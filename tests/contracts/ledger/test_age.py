@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 from sluice_ledger.queries import CohortOutcomesQuery
-from sluice_ledger.records import CohortOutcomes, KpiDefinition, WorthOutcomes
+from sluice_ledger.records import KpiDefinition, WorthOutcomes
 from sluice_ledger.ticks import TICK_SECONDS
 from support.ledger.outcomes import worth_outcomes
 from support.ledger.rows import answered, happened, truth
@@ -21,7 +21,7 @@ def due(cursor: int = 0, revision: str = STABLE, maturity: float = HOUR) -> Coho
     )
 
 
-def counts(found: CohortOutcomes) -> tuple[int, int, int]:
+def counts(found) -> tuple[int, int, int]:
     return found.matured, found.labelled, found.wrong
 
 
@@ -161,7 +161,7 @@ def test_predictions_mature_on_time_after_a_write_with_a_wrong_clock(ledger, wor
 
 
 def test_windows_add_up_however_often_they_are_read(world, ledger):
-    whole: list[CohortOutcomes] = []
+    whole = []
     worth: list[WorthOutcomes] = []
     for number in range(30):
         request = f"r{number}"

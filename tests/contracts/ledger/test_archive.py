@@ -19,7 +19,6 @@ from pydantic_core import to_json
 from sluice_ledger.api_types import COLUMNS
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
-from sluice_ledger.archive.ledger import ArchivingLedger
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
 from sluice_ledger.batch import digest_user, join_subjects, pack_columns, to_columns
 from sluice_ledger.blocks import PredictionBlock
@@ -73,11 +72,11 @@ class Site:
     def today(self) -> date:
         return datetime.fromtimestamp(self.clock(), UTC).date()
 
-    def open(self, rate: float = 0.1, **more: Any) -> ArchivingLedger:
+    def open(self, rate: float = 0.1, **more: Any):
         policy = ArchivePolicy(**{"location": str(self.folder), **more}, sample_rate=rate)
         (self.home / POLICY_FILE).write_text(policy.model_dump_json())
         (self.home / "retention-days").write_text("30")
-        ledger: ArchivingLedger = (
+        ledger = (
             PostgresLedger(self.url, self.today, self.clock, retention=Retention(), archive=policy)
             if self.url
             else SqliteLedger(self.home / "ledger.db", self.clock)
@@ -103,7 +102,7 @@ def of_users(revision: str = "churn-a", **more: Any) -> list[Prediction]:
     ]
 
 
-def record_inputs(ledger: ArchivingLedger, request: str) -> None:
+def record_inputs(ledger, request: str) -> None:
     policy = RecordingPolicy(sample_rate=1, max_bytes=1 << 20, retention_seconds=DAY)
     ledger.set_recording("churn", policy)
     head: dict[str, Any] = {"deployment": "churn", "revision": "churn-a", "types": {"x": "integer"}}
@@ -191,7 +190,7 @@ def label(name: str, requests: list[str]) -> list[Label]:
     return [replace(truth(one), deployment=name) for one in requests]
 
 
-def count_labelled(ledger: ArchivingLedger, name: str) -> int:
+def count_labelled(ledger, name: str) -> int:
     return len(ledger.read_labelled(name, f"{name}-a", 0).answers)
 
 
@@ -253,7 +252,7 @@ def test_a_named_label_is_unsampled_although_another_deployment_has_its_row(site
     assert (again.known, again.unsampled, again.refused) == (1000, 0, ())
 
 
-def count_rows(ledger: ArchivingLedger, table: str) -> int:
+def count_rows(ledger, table: str) -> int:
     with ledger._begin_read() as execute:
         return execute(f"SELECT COUNT(*) FROM {table}", {})[0][0]
 
@@ -319,7 +318,7 @@ def test_early_labels_of_unsampled_users_are_not_counted_as_late(site: Site) -> 
     assert (counts.new, counts.late, counts.probes) == (1000, 0, 0)
 
 
-def expire_a_prediction(site: Site, rate: float, **more: Any) -> ArchivingLedger:
+def expire_a_prediction(site: Site, rate: float, **more: Any):
     """Open a ledger that is older than its retention period."""
     site.open(1).append_predictions([answered("expired")])
     site.clock.turn(40 * DAY)
@@ -486,7 +485,7 @@ def test_a_damaged_file_is_reported_and_blocks_no_other(site: Site) -> None:
     assert (ledger.read_archive().archived, marker.exists()) == (1, False)
 
 
-def unmount(site: Site) -> ArchivingLedger:
+def unmount(site: Site):
     """Archive two files, and leave an empty mount point."""
     ledger = site.open()
     for part in (of_users()[:500], of_users()[500:]):

@@ -9,7 +9,7 @@ import pytest
 from sluice.services.backtest.command import open_as_training_job, open_as_user
 from sluice.services.backtest.submissions import read_submissions, write_submissions
 from sluice_core.clearance import Clearance
-from sluice_core.phase import ActionVerb
+from sluice_core.types import ActionVerb
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_operator.evidence.comparison import read_backtest

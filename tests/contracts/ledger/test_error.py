@@ -3,12 +3,7 @@
 import pytest
 from sluice_ledger.errors import RefusedError
 from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
-from sluice_ledger.records import (
-    CohortErrors,
-    ErrorSums,
-    PairedErrors,
-    Target,
-)
+from sluice_ledger.records import ErrorSums, Target
 from support.ledger.outcomes import cohort_errors, paired_errors
 from support.ledger.rows import answered, truth
 from support.ledger.world import FullLedger
@@ -29,14 +24,14 @@ def declare(ledger: FullLedger, by: str, *classes: str) -> None:
     ledger.declare_targets([Target(deployment="churn", revision=by, classes=classes)])
 
 
-def pairs(ledger: FullLedger, cursor: int = 0, highest: float | None = None) -> PairedErrors:
+def pairs(ledger: FullLedger, cursor: int = 0, highest: float | None = None):
     query = PairedOutcomesQuery(
         deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=cursor
     )
     return paired_errors(ledger, query, highest)
 
 
-def cohort(ledger: FullLedger, cursor: int = 0, highest: float | None = None) -> CohortErrors:
+def cohort(ledger: FullLedger, cursor: int = 0, highest: float | None = None):
     due = CohortOutcomesQuery(
         deployment="churn", revision=STABLE, maturity_seconds=HOUR, cursor=cursor
     )
@@ -48,7 +43,7 @@ def answer(ledger: FullLedger, request: str, stable: str, candidate: str) -> Non
     ledger.append_predictions([answered(request, CANDIDATE, candidate)])
 
 
-def missed(found: PairedErrors) -> tuple[int, float, float]:
+def missed(found) -> tuple[int, float, float]:
     return found.count, found.sums.stable.total, found.sums.candidate.total
 
 

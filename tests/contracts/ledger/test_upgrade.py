@@ -10,13 +10,7 @@ from sluice_ledger.batch import digest_user, sha256_digest
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
-from sluice_ledger.records import (
-    CohortOutcomes,
-    KpiDefinition,
-    Score,
-    ScoreBins,
-    ScoreDeciles,
-)
+from sluice_ledger.records import KpiDefinition, Score, ScoreBins, ScoreDeciles
 from sluice_ledger.ticks import to_tick
 from support.ledger.audit import build_event, list_ids
 from support.ledger.outcomes import (
@@ -89,7 +83,7 @@ def due(cursor: int = 0) -> CohortOutcomesQuery:
     )
 
 
-def counts(found: CohortOutcomes) -> tuple[int, int, int]:
+def counts(found) -> tuple[int, int, int]:
     return found.matured, found.labelled, found.wrong
 
 

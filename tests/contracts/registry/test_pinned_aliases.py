@@ -4,8 +4,8 @@ from dataclasses import dataclass
 
 import httpx
 import pytest
+from sluice_core.api.backends import BackendType
 from sluice_core.api.status import RegistryStatus
-from sluice_core.api.v1alpha1 import BackendType
 from sluice_operator.backend.model_uri import ModelUriResolver
 from sluice_operator.controller.factory import SharedClients
 from sluice_operator.controller.reconciler import Dependencies, Reconciler

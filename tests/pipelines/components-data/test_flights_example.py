@@ -8,7 +8,8 @@ import pytest
 from sluice_components.dataset import read_frame
 from sluice_components.ingest.stage import ingest
 from sluice_components.project.load import load_project
-from sluice_components.split.stage import SplitPlan, split
+from sluice_components.split.stage import split
+from sluice_components.split_plan import SplitPlan
 from sluice_components.validate.stage import validate
 
 EXAMPLE = Path(__file__).parents[3] / "examples" / "flights"

@@ -19,7 +19,8 @@ from sluice_components.project.split import (
     TemporalSplit,
 )
 from sluice_components.project.target import Target
-from sluice_components.split.stage import SplitPlan, split
+from sluice_components.split.stage import split
+from sluice_components.split_plan import SplitPlan
 from sluice_components.validate.stage import validate
 from support.conditions import count_if
 from support.data.tables import contract

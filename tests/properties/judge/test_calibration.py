@@ -6,7 +6,7 @@ A fixed-sample test exceeds them on the same traffic.
 import numpy as np
 import pytest
 from scipy.stats import binom, norm
-from sluice_judge.e_values import POINTS, FloatArray, exceeds_threshold, log_e_value
+from sluice_judge.e_values import POINTS, exceeds_threshold, log_e_value
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.paired_accuracy import PairedAccuracyTest
 from sluice_judge.ratio import RatioTest
@@ -24,7 +24,7 @@ def most(alpha: float) -> float:
     return binom.ppf(SURELY, ROLLOUTS, alpha)
 
 
-def traffic(seed: int, ratio: float, *, uneven: bool = False) -> FloatArray:
+def traffic(seed: int, ratio: float, *, uneven: bool = False):
     """Ten candidate and ninety stable requests per check; shape (looks, rollouts, 4)."""
     rng = np.random.default_rng(seed)
     looks = np.arange(LOOKS)[:, None]

@@ -9,7 +9,6 @@ import numpy as np
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from sluice_judge.e_values import FloatArray
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.paired_accuracy import PairedAccuracyTest
 from sluice_judge.rate import RateTest
@@ -22,17 +21,17 @@ chances = st.floats(0.0, 1.0)
 margins = st.floats(1.05, 5.0)
 
 
-def binomial(n: int, chance: float) -> FloatArray:
+def binomial(n: int, chance: float):
     return np.array([comb(n, k) * chance**k * (1 - chance) ** (n - k) for k in range(n + 1)])
 
 
-def expected(factors: FloatArray, chance: FloatArray) -> FloatArray:
+def expected(factors, chance):
     """The expected value of each alternative's bet. `chance` has one entry per row of factors."""
     assert chance.sum() == pytest.approx(1.0)
     return chance @ np.exp(factors)
 
 
-def two_arms(stable: int, candidate: int) -> FloatArray:
+def two_arms(stable: int, candidate: int):
     """Every outcome of one window, with the candidate's bad count varying fastest."""
     return np.array(
         [(stable, e0, candidate, e1) for e0 in range(stable + 1) for e1 in range(candidate + 1)],
@@ -40,7 +39,7 @@ def two_arms(stable: int, candidate: int) -> FloatArray:
     )
 
 
-def at_rates(stable: int, candidate: int, stable_rate: float, rate: float) -> FloatArray:
+def at_rates(stable: int, candidate: int, stable_rate: float, rate: float):
     return np.outer(binomial(stable, stable_rate), binomial(candidate, rate)).ravel()
 
 
@@ -93,14 +92,14 @@ def test_an_absolute_bet_is_exactly_fair_at_the_limit(total, limit):
     assert expected(RATE.harm(test, counts), binomial(total, limit)) == pytest.approx(1.0)
 
 
-def all_pairs(total: int) -> FloatArray:
+def all_pairs(total: int):
     return np.array(
         [(w, total - w - b, b) for w in range(total + 1) for b in range(total + 1 - w)],
         dtype=np.float64,
     )
 
 
-def multinomial(counts: FloatArray, worse: float, better: float) -> FloatArray:
+def multinomial(counts, worse: float, better: float):
     same = 1 - worse - better
     return np.array(
         [

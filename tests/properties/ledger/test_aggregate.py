@@ -9,7 +9,6 @@ from hypothesis import strategies as st
 from sluice_ledger.aggregate.aggregator import Aggregator
 from sluice_ledger.aggregate.commit_rows import (
     Answer,
-    CommitRows,
     ExistingRows,
     KpiEventValue,
     LedgerPosition,
@@ -50,7 +49,7 @@ def commits(draw: st.DrawFn) -> list[list[Record]]:
     return [order[a:b] for a, b in zip([0, *cuts], [*cuts, len(order)], strict=True)]
 
 
-def stored(known: ExistingRows, written: CommitRows) -> None:
+def stored(known: ExistingRows, written) -> None:
     """What a database would know after the commit, from its rows alone."""
     for _, p in written.predictions:
         answer = Answer(p.deployment, p.prediction, p.mirrored, DAY, TICK)
@@ -75,7 +74,7 @@ def copied(known: ExistingRows) -> ExistingRows:
     )
 
 
-def taken_in(history: list[list[Record]]) -> tuple[list[CommitRows], ExistingRows, int]:
+def taken_in(history: list[list[Record]]):
     known, last, done = ExistingRows(), 0, []
     for commit in history:
         aggregator = Aggregator(copied(known), LedgerPosition(last, DAY, TICK))
@@ -93,7 +92,7 @@ def taken_in(history: list[list[Record]]) -> tuple[list[CommitRows], ExistingRow
     return done, known, last
 
 
-def counted(done: list[CommitRows], pair: RevisionPair) -> tuple[int, ...]:
+def counted(done, pair: RevisionPair) -> tuple[int, ...]:
     """What commits have counted of a pair, and what corrections have changed in that."""
     sums = [0, 0, 0, 0]
     for one in done:

@@ -7,7 +7,8 @@ from typing import Any
 
 import httpx
 from sluice.services.doctor.diagnosis import diagnose
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice.services.doctor.suggested_commands import SuggestedCommands
 
 from support.charts.helm import CHARTS, run

@@ -7,7 +7,8 @@ from typing import Any, Self
 from sluice_components.registry import connect
 from sluice_pipelines.module_runner import ModuleRunner
 from sluice_pipelines.progress import Step, StepState
-from sluice_pipelines.runner import TrainingResult, Workspace, run_local
+from sluice_pipelines.runner import TrainingResult, run_local
+from sluice_pipelines.workspace import Workspace
 
 from support.data.training_projects import tumour_project
 

@@ -8,7 +8,7 @@ from sluice_components.holdout_predictions import Predictions
 from sluice_components.model_inputs import LabelledRows
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features, Unseen
-from sluice_components.train.stage import FittedModel, train
+from sluice_components.train.stage import train
 
 TARGET = "late"
 FEATURES = Features(numeric=("distance", "hour"), categorical=("carrier",))
@@ -41,7 +41,7 @@ def fitted(
     learner: Estimator | None = None,
     features: Features = FEATURES,
     target: str = TARGET,
-) -> FittedModel:
+):
     """A model trained on the rows by the stage itself."""
     return train(frame, features=features, target=target, estimator=learner or estimator(), seed=7)
 

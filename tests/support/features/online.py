@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import Any
 
 from sluice_features.definition import ViewSpec
-from sluice_features.online import OnlineStore, ViewStatus
+from sluice_features.online import ViewStatus
 from sluice_features.online.fill import fill_store
 from sluice_features.online.writer import read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
@@ -14,7 +14,7 @@ from support.features.oracle import Record, to_table
 
 
 def fill_from_events(
-    store: OnlineStore, spec: ViewSpec, events: Sequence[Record], as_of: int, **status: Any
+    store, spec: ViewSpec, events: Sequence[Record], as_of: int, **status: Any
 ) -> ViewStatus | None:
     """Replace the view's copy with the events that are visible at `as_of`."""
     with closing(DuckDbSession()) as session:
@@ -23,7 +23,7 @@ def fill_from_events(
         return fill_store(store, session, "events", request)
 
 
-def read_rows(store: OnlineStore, spec: ViewSpec, rows: Sequence[Record]) -> list[Record]:
+def read_rows(store, spec: ViewSpec, rows: Sequence[Record]) -> list[Record]:
     """Return the features of rows that have the keys and the time `at`, like `oracle.compute`."""
     keys = {key.name: [row[key.name] for row in rows] for key in spec.keys}
     columns = store.read(spec, keys, [row["at"] for row in rows]).columns

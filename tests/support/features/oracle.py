@@ -7,19 +7,11 @@ import math
 import operator
 import random
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 import pyarrow as pa
-from sluice_features.definition import (
-    Aggregate,
-    Condition,
-    Function,
-    Key,
-    Latest,
-    ValueType,
-    ViewSpec,
-)
+from sluice_features.definition import Aggregate, Condition, Function, Key, Latest, ViewSpec
 
 Record = dict[str, Any]
 
@@ -162,7 +154,7 @@ def _is_same(expected: Any, found: Any) -> bool:
     return bool(expected == found)
 
 
-def to_table(records: Sequence[Record], types: Mapping[str, ValueType]) -> pa.Table:
+def to_table(records: Sequence[Record], types) -> pa.Table:
     """Return the given columns of the records as an Arrow table."""
     return pa.table(
         {
@@ -178,7 +170,7 @@ def to_records(table: pa.Table) -> list[Record]:
     return list(pa.table(columns, names=table.column_names).to_pylist())
 
 
-EVENT_TYPES: dict[str, ValueType] = {
+EVENT_TYPES = {
     "customer_id": "integer",
     "paid_at": "timestamp",
     "arrived_at": "timestamp",
@@ -187,7 +179,7 @@ EVENT_TYPES: dict[str, ValueType] = {
     "status": "string",
     "test": "boolean",
 }
-ROW_TYPES: dict[str, ValueType] = {"customer": "integer", "at": "timestamp"}
+ROW_TYPES = {"customer": "integer", "at": "timestamp"}
 
 
 class Case(NamedTuple):

@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from sluice_components import registry
-from sluice_pipelines.module_runner import ModuleRunner, Process
+from sluice_pipelines.module_runner import ModuleRunner
 
 from support.forking.interpreters import step_python
 from support.resources import PROCESS_RESOURCES
@@ -29,7 +29,7 @@ class PreloadedRunner(ModuleRunner):
         output: int,
         variables: Mapping[str, str] | None = None,
         late_variables: Mapping[str, str] | None = None,
-    ) -> Process:
+    ):
         if command[0] == registry.__name__:
             shutil.copyfile(_create_empty_registry(), registry.sqlite_file(command[1]))
         return subprocess.Popen(

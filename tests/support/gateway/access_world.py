@@ -16,7 +16,6 @@ from sluice_operator.backend.local.engine import LocalEngine
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.local_mode.gateway_sync import SETTLE_POLLS, GatewaySync
 from sluice_operator.local_mode.home import Home
-from sluice_operator.rollout.conditions import Condition
 
 from support.eventually import eventually
 from support.gateway.identity_provider import IdentityProvider, encode
@@ -48,7 +47,7 @@ class AccessWorld:
         self.home, self.engine, self.url = Home(root=folder), engine, url
         self.sync = GatewaySync(self.home, engine.configure, exposed=False)
 
-    def apply(self, name: str, **access: Any) -> tuple[Condition, ...]:
+    def apply(self, name: str, **access: Any):
         body = {"metadata": {"name": name}, "spec": {"access": access or None}}
         return self.sync.apply(body, spec())
 

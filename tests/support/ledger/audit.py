@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice_ledger.audit import AuditEvent, AuditKind, AuditLog, AuditQuery, list_entries
+from sluice_ledger.audit import AuditEvent, AuditKind, AuditQuery, list_entries
 
 BEGIN = datetime(2026, 3, 1, tzinfo=UTC)
 SECRET = "the-first-secret-" + "0" * 20
@@ -23,6 +23,6 @@ def build_event(number: int, **fields: Any) -> AuditEvent:
     return AuditEvent(**defaults | fields)
 
 
-def list_ids(log: AuditLog, **query: Any) -> list[str]:
+def list_ids(log, **query: Any) -> list[str]:
     """The IDs of the entries that a query selects."""
     return [one.id for one in list_entries(log, AuditQuery(**query))]

@@ -4,14 +4,14 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from sluice_ledger.recorded_inputs import InputBlock, InputStore, RecordingPolicy
+from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
 
 POLICY = RecordingPolicy(sample_rate=1, max_bytes=1 << 30, retention_seconds=90 * 86_400)
 _TYPES = {bool: "boolean", int: "integer", float: "float"}
 
 
 def record_inputs(
-    store: InputStore,
+    store,
     deployment: str,
     columns: Mapping[str, Sequence[Any]],
     *,

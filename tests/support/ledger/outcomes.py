@@ -3,15 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import asdict
 
-from sluice_ledger import queries, records
+from sluice_ledger import queries
 from sluice_ledger.interface import Ledger
 from sluice_ledger.records import KpiDefinition, Score, ScoreBins
-from sluice_ledger.segments import CohortSegments, PairedSegments
 
 
-def paired_outcomes(
-    ledger: Ledger, deployment: str, stable: str, candidate: str, cursor: int
-) -> records.PairedOutcomes:
+def paired_outcomes(ledger: Ledger, deployment: str, stable: str, candidate: str, cursor: int):
     return ledger.query(
         queries.PairedOutcomesQuery(
             deployment=deployment, stable=stable, candidate=candidate, cursor=cursor
@@ -19,9 +16,7 @@ def paired_outcomes(
     )
 
 
-def paired_predictions(
-    ledger: Ledger, deployment: str, stable: str, candidate: str, cursor: int
-) -> records.PairedPredictions:
+def paired_predictions(ledger: Ledger, deployment: str, stable: str, candidate: str, cursor: int):
     return ledger.query(
         queries.PairedPredictionsQuery(
             deployment=deployment, stable=stable, candidate=candidate, cursor=cursor
@@ -29,9 +24,7 @@ def paired_predictions(
     )
 
 
-def paired_errors(
-    ledger: Ledger, pairs: queries.PairedOutcomesQuery, highest: float | None = None
-) -> records.PairedErrors:
+def paired_errors(ledger: Ledger, pairs: queries.PairedOutcomesQuery, highest: float | None = None):
     return ledger.query(queries.PairedErrorsQuery(**asdict(pairs), highest=highest))
 
 
@@ -40,47 +33,37 @@ def paired_segments(
     pairs: queries.PairedOutcomesQuery,
     columns: Sequence[str],
     highest: float | None = None,
-) -> PairedSegments:
+):
     return ledger.query(
         queries.PairedSegmentsQuery(**asdict(pairs), columns=tuple(columns), highest=highest)
     )
 
 
-def arm_outcomes(
-    ledger: Ledger, deployment: str, revision: str, cursor: int
-) -> records.ArmOutcomes:
+def arm_outcomes(ledger: Ledger, deployment: str, revision: str, cursor: int):
     return ledger.query(
         queries.ArmOutcomesQuery(deployment=deployment, revision=revision, cursor=cursor)
     )
 
 
-def kpi_outcomes(
-    ledger: Ledger, deployment: str, revision: str, name: str, cursor: int
-) -> records.KpiOutcomes:
+def kpi_outcomes(ledger: Ledger, deployment: str, revision: str, name: str, cursor: int):
     return ledger.query(
         queries.KpiOutcomesQuery(deployment=deployment, revision=revision, name=name, cursor=cursor)
     )
 
 
-def predicted_classes(
-    ledger: Ledger, deployment: str, revision: str, cursor: int
-) -> records.PredictedClasses:
+def predicted_classes(ledger: Ledger, deployment: str, revision: str, cursor: int):
     return ledger.query(
         queries.PredictedClassesQuery(deployment=deployment, revision=revision, cursor=cursor)
     )
 
 
-def score_deciles(
-    ledger: Ledger, deployment: str, revision: str, score: Score
-) -> records.ScoreDeciles:
+def score_deciles(ledger: Ledger, deployment: str, revision: str, score: Score):
     return ledger.query(
         queries.ScoreDecilesQuery(deployment=deployment, revision=revision, score=score)
     )
 
 
-def binned_scores(
-    ledger: Ledger, deployment: str, revision: str, bins: ScoreBins, cursor: int
-) -> records.BinnedScores:
+def binned_scores(ledger: Ledger, deployment: str, revision: str, bins: ScoreBins, cursor: int):
     return ledger.query(
         queries.BinnedScoresQuery(
             deployment=deployment, revision=revision, cursor=cursor, **asdict(bins)
@@ -88,9 +71,7 @@ def binned_scores(
     )
 
 
-def cohort_errors(
-    ledger: Ledger, due: queries.CohortOutcomesQuery, highest: float | None = None
-) -> records.CohortErrors:
+def cohort_errors(ledger: Ledger, due: queries.CohortOutcomesQuery, highest: float | None = None):
     return ledger.query(queries.CohortErrorsQuery(**asdict(due), highest=highest))
 
 
@@ -100,7 +81,7 @@ def cohort_segments(
     defined_by: str,
     columns: Sequence[str],
     highest: float | None = None,
-) -> CohortSegments:
+):
     return ledger.query(
         queries.CohortSegmentsQuery(
             **asdict(due), defined_by=defined_by, columns=tuple(columns), highest=highest
@@ -108,7 +89,5 @@ def cohort_segments(
     )
 
 
-def worth_outcomes(
-    ledger: Ledger, due: queries.CohortOutcomesQuery, figure: KpiDefinition
-) -> records.WorthOutcomes:
+def worth_outcomes(ledger: Ledger, due: queries.CohortOutcomesQuery, figure: KpiDefinition):
     return ledger.query(queries.WorthOutcomesQuery(**asdict(due), **asdict(figure)))

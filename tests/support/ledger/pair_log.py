@@ -4,7 +4,6 @@ from dataclasses import replace
 from typing import Any
 
 from sluice_ledger.interface import Ledger
-from sluice_ledger.pair_log import PairLogPage
 from sluice_ledger.queries import CohortClassQuery, PairLogQuery
 from sluice_ledger.records import Prediction
 
@@ -21,13 +20,13 @@ def paired(request: str, stable: str = "1", candidate: str = "0", **both: Any) -
     ]
 
 
-def read_log(ledger: Ledger, **changes: Any) -> PairLogPage:
+def read_log(ledger: Ledger, **changes: Any):
     """Return one page, which is the first by default."""
     query = PairLogQuery(deployment="churn", stable=STABLE, candidate=CANDIDATE, cursor=0, since=0)
     return ledger.query(replace(query, **changes))
 
 
-def list_changes(page: PairLogPage) -> list[tuple[bool, str | None, str | None]]:
+def list_changes(page) -> list[tuple[bool, str | None, str | None]]:
     """Return whether each entry's pair is new, and its label before and after."""
     return list(zip(page.is_new, page.previous_labels, page.labels, strict=True))
 

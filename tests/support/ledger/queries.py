@@ -3,7 +3,7 @@
 from dataclasses import fields
 from typing import Any
 
-from sluice_ledger.queries import QUERIES, OfCohort, Query
+from sluice_ledger.queries import QUERIES, OfCohort
 from sluice_ledger.records import Score
 
 _DEFAULTS = {
@@ -26,7 +26,7 @@ _DEFAULTS = {
 }
 
 
-def build_queries(cursor: int = 0, tick: int = 0, **changes: Any) -> list[Query[Any]]:
+def build_queries(cursor: int = 0, tick: int = 0, **changes: Any):
     """Return every type of query. `tick` is the cursor of the queries with a maturity."""
     queries = []
     for kind in QUERIES:

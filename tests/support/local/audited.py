@@ -13,7 +13,6 @@ from sluice_kube.resources import MODEL_APPROVAL, Object
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, AuditQuery, list_entries
 from sluice_ledger.errors import StoreError
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.controller.workqueue import Key
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.simulation.behaviour import Behaviour
 
@@ -30,7 +29,7 @@ def pinned(version: str, **changes: Any) -> ModelDeployment:
 class _PromptController(Controller):
     """Sends events after each pass, like the writer's threads while the log is fast."""
 
-    def _reconcile(self, key: Key) -> float | None:
+    def _reconcile(self, key) -> float | None:
         wait = super()._reconcile(key)
         self.audit.run_once()
         return wait

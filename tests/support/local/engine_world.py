@@ -20,7 +20,7 @@ from sluice_core.types import DesiredTraffic, Revision, ServingStatus
 from sluice_ledger.url import sqlite_url
 from sluice_operator.backend.local.engine import LocalEngine, LocalEngineConfig
 from sluice_operator.backend.local.free_ports import PortPool
-from sluice_operator.backend.local.runtime import Runtime, ServingRuntime
+from sluice_operator.backend.local.runtime import ServingRuntime
 from sluice_operator.rollout.interfaces import ServingEngine
 
 from support.eventually import eventually
@@ -187,9 +187,7 @@ def real_world(folder: Path) -> Iterator[EngineWorld]:
 
 
 @contextlib.contextmanager
-def local_engine(
-    folder: Path, runtime: Runtime, ledger: str = ""
-) -> Iterator[tuple[LocalEngine, str]]:
+def local_engine(folder: Path, runtime, ledger: str = "") -> Iterator[tuple[LocalEngine, str]]:
     """A local engine and the address for its clients."""
     port = PortPool().acquire()
     with LocalEngine(LocalEngineConfig(folder=folder, port=port, ledger=ledger), runtime) as engine:

@@ -15,7 +15,6 @@ from sluice_components.project.source import Source
 from sluice_features.definition import ViewSpec
 from sluice_features.online import find_store_url, open_store
 from sluice_ledger.queries import SkewOutcomesQuery
-from sluice_ledger.served_rows import SkewOutcomes
 from sluice_ledger.url import open_ledger
 
 from support.eventually import eventually
@@ -74,7 +73,7 @@ class SkewedStore:
 
             eventually(send, within, every=every)
 
-    def count(self, revision: str) -> SkewOutcomes:
+    def count(self, revision: str):
         with closing(open_ledger(self.laptop.home.ledger_url)) as ledger:
             return ledger.query(SkewOutcomesQuery(deployment=NAME, revision=revision, cursor=0))
 

@@ -19,13 +19,13 @@ import numpy as np
 import pandas as pd
 import sluice
 from confluent_kafka import Message
+from sluice.errors import SluiceError
 from sluice.services.backtest.run import BacktestOptions, Place, run_backtest
 from sluice.services.labels.incremental.run import LabelImport, import_labels, parse_label_source
 from sluice.services.labels.outcome_files import read_labels
 from sluice.services.labels.outcomes import build_labels, submit_labels
 from sluice_base.errors import CodedError
 from sluice_client import PredictionLogger
-from sluice_client.errors import SluiceError
 from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.model import choose_stable
 from sluice_components.predict.stage import predict

@@ -9,7 +9,7 @@ from typing import Any
 
 import pandas as pd
 from sluice_core.api.load import parse
-from sluice_core.api.metric import Metric
+from sluice_core.api.v1alpha1 import Metric
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_ledger.blocks import PredictionBlock
@@ -26,10 +26,11 @@ from sluice_operator.simulation.world import World
 from sluice_package.interface import describe_interface
 from sluice_package.objective import read_objective
 from sluice_package.package import ModelPackage
+from sluice_package.predictor import Predictions
 from sluice_serving.json_rows import RecordRows
 from sluice_serving.metrics import LedgerMetrics
 from sluice_serving.model_service import ModelService
-from sluice_serving.predictor import Predictions, build_target, predict_columns
+from sluice_serving.predictor import build_target, predict_columns
 from sluice_serving.recorder import AnsweredRequest, RevisionLabels, SpoolWriter
 from sluice_serving.settings import RuntimeSettings
 

@@ -27,7 +27,7 @@ from sluice_package.layout import OBJECTIVE
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
-from sluice_pipelines.train import build_arguments
+from sluice_pipelines.arguments import build_arguments
 
 from support.models.packages import write_model
 from support.models.stages import FILES

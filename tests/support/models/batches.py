@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pandas as pd
-from sluice_components.predict.job import BatchJob, BatchReport, Locations
+from sluice_components.predict.job import BatchJob, Locations
 from sluice_components.predict.stage import predict
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
@@ -43,7 +43,7 @@ def build_job(
     return BatchJob.model_validate({"model": model, "source": stated, "target": target, **changes})
 
 
-def run_batch(folder: Path, *names: str, ledger: str = "", **changes: Any) -> BatchReport:
+def run_batch(folder: Path, *names: str, ledger: str = "", **changes: Any):
     """Build the job and run it."""
     return predict(build_job(folder, *names, **changes), Locations(base=str(folder), ledger=ledger))
 

@@ -13,7 +13,7 @@ from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
 from sluice_components.validate.stage import validate_plain
 from sluice_package.package import ModelPackage
-from sluice_pipelines.train import build_arguments
+from sluice_pipelines.arguments import build_arguments
 
 FILES = ("raw", "clean", "train", "holdout", "model", "evaluation", "report", "verdict", "package")
 

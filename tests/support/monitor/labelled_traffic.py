@@ -5,16 +5,11 @@ from dataclasses import dataclass, field
 import numpy as np
 from scipy.special import expit
 from sluice_components.evaluate.performance import measure_performance
-from sluice_components.holdout_predictions import (
-    AnyPredictions,
-    Predictions,
-    RegressionPredictions,
-)
+from sluice_components.holdout_predictions import Predictions, RegressionPredictions
 from sluice_core.api.monitor import Monitor
 from sluice_ledger.monitoring import LabelledAnswer
 from sluice_ledger.records import WorthOutcomes
 from sluice_monitor.performance.check import (
-    PerformanceReport,
     PerformanceState,
     report_performance,
     update_performance,
@@ -23,14 +18,13 @@ from sluice_package.contract import Contract
 from sluice_package.objective import Objective
 from sluice_package.reference import CONFIDENCE, PREDICTION, Reference, build_bins
 from sluice_package.schema import Column, ColumnType, Schema
-from sluice_package.shares import Floats
 from sluice_package.summary import Summary, summarize
 from sluice_package.variation import DAY
 
 START = 20_000 * DAY
 
 
-def classify(stated: Floats, truth: np.ndarray) -> Predictions:
+def classify(stated, truth: np.ndarray) -> Predictions:
     """The predictions of a model with these probabilities, for all classes or for the second."""
     table = np.column_stack([1 - stated, stated]) if stated.ndim == 1 else stated
     return Predictions(
@@ -47,8 +41,8 @@ def draw_classes(
     rows: int,
     *,
     centre: float = -1.5,
-    rate: "float | Floats" = 1,
-    flipped: "float | Floats" = 0,
+    rate=1,
+    flipped=0,
 ) -> Predictions:
     """A calibrated model. `centre` shifts its inputs, `rate` and `flipped` only the labels."""
     stated = expit(rng.normal(centre, 1.5, rows))
@@ -70,9 +64,7 @@ def sum_worth(values: np.ndarray) -> WorthOutcomes:
     return WorthOutcomes(count=len(values), total=total, squares=squares, cursor=0)
 
 
-def build_reference(
-    holdout: AnyPredictions, times: Floats | None = None, objective: Objective | None = None
-) -> Reference:
+def build_reference(holdout, times=None, objective: Objective | None = None) -> Reference:
     """The reference of a package with this hold-out set."""
     answers = holdout.answers
     sketches = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence}
@@ -99,22 +91,20 @@ class Watch:
     state: PerformanceState = field(default_factory=PerformanceState)
     now: float = START
 
-    def answer(self, said: AnyPredictions, seconds: float = 3600) -> list[LabelledAnswer]:
+    def answer(self, said, seconds: float = 3600) -> list[LabelledAnswer]:
         """Count predictions spread evenly over a period, and return their unsubmitted labels."""
         times = self.now + seconds * np.arange(said.rows) / said.rows
         self.now += seconds
         return self.answer_at(said, times)
 
-    def answer_batch(self, said: AnyPredictions, span: float) -> list[LabelledAnswer]:
+    def answer_batch(self, said, span: float) -> list[LabelledAnswer]:
         """Like `answer`, but for a batch three minutes later whose rows cover `span` seconds."""
         self.now += 180
         labels = self.answer_at(said, np.full(said.rows, self.now), span)
         self.now += 180
         return labels
 
-    def answer_at(
-        self, said: AnyPredictions, times: Floats, span: float = 0
-    ) -> list[LabelledAnswer]:
+    def answer_at(self, said, times, span: float = 0) -> list[LabelledAnswer]:
         """Like `answer`, but at these times and with one summary per day."""
         sure = None
         if isinstance(said, Predictions) and said.probability is not None:
@@ -140,7 +130,7 @@ class Watch:
         self.state = update_performance(self.state, self.reference, self.spec, Summary(), labels)
         return self.state.decay.alarm is not None, self.state.shift.alarm is not None
 
-    def play(self, said: AnyPredictions, seconds: float = 3600) -> tuple[bool, bool]:
+    def play(self, said, seconds: float = 3600) -> tuple[bool, bool]:
         """Count predictions and submit all of their labels at once."""
         return self.label(self.answer(said, seconds))
 
@@ -149,7 +139,7 @@ class Watch:
         stored = self.state.hand_over(replaced).model_dump_json()
         self.reference, self.state = reference, PerformanceState.model_validate_json(stored)
 
-    def report(self) -> PerformanceReport:
+    def report(self):
         """Report from the state as it is read from a ledger."""
         state = PerformanceState.model_validate_json(self.state.model_dump_json())
         return report_performance(state, self.reference, self.spec)

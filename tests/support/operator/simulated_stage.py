@@ -10,9 +10,10 @@ from datetime import datetime, timedelta
 from itertools import count
 from typing import Any
 
+from sluice_core.api.backends import BackendType
 from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.api.status import ModelDeploymentStatus
-from sluice_core.api.v1alpha1 import BackendType, Spec
+from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import GateQuery, Routes
 from sluice_kube.resources import (
     MODEL_DEPLOYMENT,

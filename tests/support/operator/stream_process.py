@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 from sluice_operator.gateway.users import EDGES_MS
-from sluice_operator.streams.report import Report, parse_report
+from sluice_operator.streams.report import parse_report
 
 EDGES = (*(edge / 1000 for edge in EDGES_MS), math.inf)
 
@@ -56,7 +56,7 @@ class StreamProcess:
         return "".join(f"sluice_stream_{name} {value}\n" for name, value in samples.items())
 
     @property
-    def report(self) -> Report:
+    def report(self):
         return parse_report(self.name, self.text)
 
     @contextmanager

@@ -5,7 +5,7 @@ from typing import Any
 
 from sluice_core.types import GateQuery, Window
 from sluice_operator.evidence.prometheus.client import PrometheusClient
-from sluice_operator.evidence.prometheus.queries import SELDON_V2, MetricNames
+from sluice_operator.evidence.prometheus.queries import SELDON_V2
 from sluice_operator.evidence.prometheus.settings import PrometheusConfig
 from sluice_operator.evidence.prometheus.source import PrometheusCache, PrometheusEvidence
 
@@ -23,7 +23,7 @@ def question(**edit: Any) -> GateQuery:
 
 def source_on(
     memory: MemoryPrometheus,
-    dialect: MetricNames = SELDON_V2,
+    dialect=SELDON_V2,
     labels: Mapping[str, str] | None = None,
     warm_seconds: float = 0,
     refresh_seconds: float = 0,

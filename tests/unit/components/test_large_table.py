@@ -10,7 +10,6 @@ import sqlglot
 from sklearn.metrics import mean_absolute_error, roc_auc_score
 from sluice_components import memory
 from sluice_components.dataset import Dataset, read_frame
-from sluice_components.engine.duckdb_engine import DuckDbEngine
 from sluice_components.errors import DataError, LeakageError, SourceError, TargetError
 from sluice_components.evaluate import holdout_rows
 from sluice_components.evaluate.holdout_rows import require_unseen_rows
@@ -190,7 +189,7 @@ def test_identical_rows_in_different_parts_stay_on_one_side(tmp_path):
 def test_a_hold_out_that_overlaps_the_training_rows_is_detected(tmp_path, monkeypatch):
     stages = prepare(tmp_path, split={"method": "grouped", "by": "shop", "holdout": 0.5})
 
-    def hold_out_first_rows(engine: DuckDbEngine, *_):
+    def hold_out_first_rows(engine, *_):
         query = sqlglot.parse_one("SELECT id FROM owners WHERE id < 100 ORDER BY id")
         return engine.write(query, str(engine.scratch()))
 

@@ -12,7 +12,7 @@ from sluice_components.origins.choice import Variant, choose_variant
 from sluice_components.origins.stage import validate_history
 from sluice_components.split_plan import parse_plan
 from sluice_components.train.recent_rows import select_recent
-from sluice_package.history import Cause, Origin
+from sluice_package.history import Cause
 from sluice_package.objective import Goal, Objective
 from sluice_pipelines.arguments import build_arguments
 from support.models.stages import build_project
@@ -241,7 +241,7 @@ def test_the_choice_follows_a_lasting_gain_but_not_noise(validate):
 
     def replay(gains) -> list[Variant]:
         losses = [{str(variants[0]): 1.0, str(variants[1]): 1 - gain} for gain in gains]
-        origins: list[Origin] = [origin.model_copy(update={"variant_losses": x}) for x in losses]
+        origins = [origin.model_copy(update={"variant_losses": x}) for x in losses]
         return [choose_variant(variants, origins[:n])[0] for n in range(len(gains))]
 
     assert set(replay([0.2, -0.2] * 20)) == {variants[0]}

@@ -25,7 +25,8 @@ from sluice_components.row_use import summarize_rows
 from sluice_components.table.file import TableFile
 from sluice_components.table.profile import profile_table
 from sluice_package.predictor import load_predictor
-from sluice_pipelines.train import build_arguments, training_pipeline
+from sluice_pipelines.arguments import build_arguments
+from sluice_pipelines.train import training_pipeline
 from sluice_pipelines.verification import make_again
 from support.messages import raises
 from support.models.stages import FILES, build_project, run_stages

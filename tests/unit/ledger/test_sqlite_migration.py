@@ -13,11 +13,7 @@ from sluice_ledger.batch import digest_user
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import StoreError
 from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery
-from sluice_ledger.records import (
-    CohortOutcomes,
-    Conflicts,
-    PairedOutcomes,
-)
+from sluice_ledger.records import Conflicts, PairedOutcomes
 from sluice_ledger.sqlite.schema import TO_VERSION_3, TO_VERSION_4, TO_VERSION_5
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.audit import build_event, list_ids
@@ -71,7 +67,7 @@ def due(cursor: int = 0) -> CohortOutcomesQuery:
     )
 
 
-def counts(found: CohortOutcomes) -> tuple[int, int, int]:
+def counts(found) -> tuple[int, int, int]:
     return found.matured, found.labelled, found.wrong
 
 

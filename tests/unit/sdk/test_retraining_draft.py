@@ -5,10 +5,10 @@ from datetime import timedelta
 from pathlib import Path
 
 import pytest
+from sluice import Server
 from sluice.services.deploy.new_file import write_new_file
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import Listener, listen
-from sluice.services.own_server.options import Server
 from sluice.services.policy.default_policy import QualityGate
 from sluice.services.policy.deployment_file import format_deployment
 from sluice.services.policy.retraining_draft import read_project

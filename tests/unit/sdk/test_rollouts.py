@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import sluice
 import yaml
-from sluice.services.installation.model_version import ModelVersion
+from sluice import ModelVersion
 from sluice.services.installation.registry import WorkspaceRegistry, tracking_uri
 from sluice.services.installation.target import Target
 from sluice.services.messages import notices

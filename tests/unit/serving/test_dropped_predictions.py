@@ -10,7 +10,7 @@ import pytest
 from sluice_ledger.dropped import MAX_SOURCES, Drop, DropCounter, read_drops, report_drop
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_serving.predictor import Predictions
+from sluice_package.predictor import Predictions
 from sluice_serving.recorder import OUTAGE_ROWS, AnsweredRequest, PredictionRecorder
 from sluice_serving.settings import RuntimeSettings
 from support.eventually import eventually

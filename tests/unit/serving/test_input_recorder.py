@@ -15,12 +15,12 @@ from sluice_package.atomic_write import write_atomically
 from sluice_package.example_requests import build_example_inputs
 from sluice_package.layout import SEGMENTS
 from sluice_package.package import ModelPackage
+from sluice_package.predictor import Predictions
 from sluice_package.segments import SegmentColumn, Segments
 from sluice_serving import input_recorder
 from sluice_serving.input_recorder import InputRecorder, ServedInputs
 from sluice_serving.metrics import INPUTS_DROPPED
 from sluice_serving.model_service import ModelService
-from sluice_serving.predictor import Predictions
 from sluice_serving.record_batch import BatchScorer, RecordBatch, record_traffic
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.settings import RuntimeSettings

@@ -3,8 +3,8 @@ import threading
 
 import pytest
 from sluice_ledger.spool import Spool
+from sluice_package.predictor import Predictions
 from sluice_serving.metrics import DROPPED, SPOOL_ERRORS, LedgerMetrics
-from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import FLUSH_SECONDS, AnsweredRequest, RevisionLabels, SpoolWriter
 from support.eventually import eventually
 

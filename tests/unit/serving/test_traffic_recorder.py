@@ -16,6 +16,7 @@ from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.contract import Contract
 from sluice_package.layout import VARIATION
 from sluice_package.package import ModelPackage
+from sluice_package.predictor import Predictions
 from sluice_package.profile import profile_frame
 from sluice_package.reference import Reference
 from sluice_package.schema import Column, Schema
@@ -25,7 +26,6 @@ from sluice_serving import traffic_recorder
 from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
 from sluice_serving.monitor_shipper import MAX_SUMMARIES, SummaryQueue
-from sluice_serving.predictor import Predictions
 from sluice_serving.recorder import AnsweredRequest
 from sluice_serving.review_sampler import BURST_ROWS, ReviewSampler
 from sluice_serving.settings import RuntimeSettings

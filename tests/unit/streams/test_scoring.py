@@ -30,7 +30,7 @@ from sluice_streams.scoring.users import SLOT_MS, UserCounter
 from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.errors import TopicError
-from sluice_topics.formats import Decoded, Decoder
+from sluice_topics.formats import Decoder
 from support.streams.home import CANDIDATE, STABLE, build_object
 from typing_extensions import override
 
@@ -237,7 +237,7 @@ def test_registry_outage_is_reported_and_rejects_nothing() -> None:
 
     class UnavailableDecoder(Decoder):
         @override
-        def decode(self, *_: Any, **__: Any) -> Decoded:
+        def decode(self, *_: Any, **__: Any):
             rig.context.stop.set()
             raise TopicError("down", code="SchemaRegistryUnavailable")
 

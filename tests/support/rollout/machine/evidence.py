@@ -4,7 +4,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache, lru_cache, partial
 
 import numpy as np
-from sluice_core.api.metric import Metric
+from sluice_core.api.v1alpha1 import Metric
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Arm, GateQuery, ModelComparison, Window
 from sluice_judge.pairs.reader import read_window

@@ -6,7 +6,8 @@ import pytest
 import yaml
 from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.cluster import OLDEST_VERSION, check_cluster, check_server
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.house import ROOT
 from support.kube.canned_api import NAMESPACED, examine, refused, site_of
 from support.messages import assert_message

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 from sluice.services.doctor.diagnosis import has_failures, to_dict
-from sluice.services.doctor.result import CheckResult, CheckStatus, Group
+from sluice.services.doctor.group import Group
+from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice_cli.doctor import print_results
 from support.kube.canned_api import site_of
 

@@ -32,8 +32,7 @@ from sklearn.preprocessing import (
     StandardScaler,
 )
 from sklearn.tree import DecisionTreeRegressor
-from sluice_components.compile import compile_model
-from sluice_components.compile.stage import read_columns
+from sluice_components.compile.stage import compile_model, read_columns
 from sluice_components.train.columns import build_calendar_steps
 from sluice_package.contract import Contract
 from sluice_package.layout import COMPILED, ONNX_MODEL

@@ -12,9 +12,8 @@ from sklearn.compose import make_column_transformer
 from sklearn.feature_extraction.text import CountVectorizer
 from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.pipeline import FeatureUnion, make_pipeline
-from sluice_components.compile import compile_model
 from sluice_components.compile.conversion import convert_model
-from sluice_components.compile.stage import build_probes, read_columns
+from sluice_components.compile.stage import build_probes, compile_model, read_columns
 from sluice_package.layout import ONNX_MODEL
 from sluice_package.portable.session import CompiledModel
 from support.messages import assert_message

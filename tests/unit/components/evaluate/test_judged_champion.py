@@ -9,8 +9,8 @@ import pandas as pd
 import pytest
 from scipy.special import expit
 from sklearn import metrics
+from sluice import ModelEvidence
 from sluice.services.approvals.comparison import Evaluation, describe_differences
-from sluice.services.approvals.results import ModelEvidence
 from sluice_components.draft.infer import infer_project
 from sluice_components.evaluate.judging import judge_pair
 from sluice_components.evaluation_report import format_value

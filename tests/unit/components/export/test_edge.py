@@ -11,9 +11,9 @@ import numpy as np
 import pandas as pd
 import pytest
 import urllib3
-from sluice_components.compile import compile_model
+from sluice_components.compile.stage import compile_model
 from sluice_components.errors import ExportError
-from sluice_components.export.bundle import DamagedBundleError, InvalidInputError, Model
+from sluice_components.export.bundle import DamagedBundleError, Model
 from sluice_components.export.edge import export_edge
 from sluice_components.model_inputs import select_inputs
 from sluice_components.package.stage import save_model
@@ -26,6 +26,7 @@ from sluice_package.contract import Contract
 from sluice_package.layout import COMPILED
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
+from sluice_package.portable.problems import InvalidInputError
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
 from support.cli.command_line import sluice

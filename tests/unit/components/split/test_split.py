@@ -14,7 +14,8 @@ from sluice_components.project.split import (
     TemporalSplit,
 )
 from sluice_components.project.target import Target, Task
-from sluice_components.split.stage import SplitPlan, split
+from sluice_components.split.stage import split
+from sluice_components.split_plan import SplitPlan
 from support.messages import raises
 
 LAST_FIFTH = TemporalSplit(method="temporal", holdout=0.2)

@@ -16,7 +16,7 @@ from sluice_components.project.config import as_parameter
 from sluice_components.project.features import Features, OwnFunction
 from sluice_components.train.stage import drop_features, train_plain
 from sluice_package.package import ModelPackage
-from sluice_pipelines.train import build_arguments
+from sluice_pipelines.arguments import build_arguments
 from support.data.training_rows import TARGET, estimator, trips
 from support.messages import assert_message, raises
 from support.models.package_making import RAW, trip_project

@@ -5,7 +5,7 @@ import re
 
 import pandas as pd
 import pytest
-from sluice_components.compile import compile_model
+from sluice_components.compile.stage import compile_model
 from sluice_components.draft.known import is_prose
 from sluice_components.draft.sample import Sample
 from sluice_components.project.features import Features

@@ -12,7 +12,7 @@ from sluice_components.train.stage import train
 from sluice_components.tune.default_space import build_default_space
 from sluice_components.tune.grid import list_grid
 from sluice_components.tune.proposals import build_proposals
-from sluice_pipelines.train import build_arguments
+from sluice_pipelines.arguments import build_arguments
 from support.models.stages import build_project
 
 X = np.linspace(-1, 1, 40)

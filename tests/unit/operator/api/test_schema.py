@@ -8,7 +8,6 @@ from pydantic import Field
 from sluice_core.api.base import ApiModel
 from sluice_core.api.crd import (
     RESOURCES,
-    Resource,
     SchemaError,
     build_definition,
     build_schema,
@@ -91,7 +90,7 @@ def test_an_unsupported_type_fails_schema_generation(model, code: str, names: li
 
 
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.plural)
-def test_every_field_is_bounded_and_described(resource: Resource) -> None:
+def test_every_field_is_bounded_and_described(resource) -> None:
     def look(node, path: str) -> None:
         if path:
             assert node.get("description") or path.endswith("[]"), f"{path}: no description"
@@ -109,7 +108,7 @@ def test_every_field_is_bounded_and_described(resource: Resource) -> None:
 
 
 @pytest.mark.parametrize("resource", RESOURCES, ids=lambda resource: resource.plural)
-def test_a_definition_is_small_enough_for_any_client(resource: Resource) -> None:
+def test_a_definition_is_small_enough_for_any_client(resource) -> None:
     """Client-side apply keeps a copy in an annotation of at most 256 KiB."""
     copy = json.dumps(build_definition(resource), separators=(",", ":"))
     escapes = 5 * sum(map(copy.count, "<>&"))  # Go writes each of them as six characters

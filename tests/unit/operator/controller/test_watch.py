@@ -16,7 +16,6 @@ from sluice_operator.controller.manager import Operator
 from sluice_operator.controller.reconciler import Dependencies
 from sluice_operator.controller.settings import Settings
 from sluice_operator.controller.watch import WATCHED_KINDS
-from sluice_operator.controller.workqueue import Key
 from sluice_operator.simulation.world import World
 from support.eventually import eventually
 from support.kube.memory_api_server import MemoryApiServer
@@ -79,7 +78,7 @@ def test_deleting_the_last_object_of_a_kind_is_detected_after_the_watch_expires(
     eventually(lambda: server.is_watched(SELDON_MODEL), within=WITHIN)
     server.put(SELDON_MODEL, "churn-1", metadata=ours)
     eventually(lambda: names(operator, SELDON_MODEL) == {"churn-1"}, within=WITHIN)
-    asked: list[Key] = []
+    asked = []
     monkeypatch.setattr(operator.queue, "add", lambda key, *_: asked.append(key))
     server.lose(SELDON_MODEL, "churn-1")
     server.fail(SELDON_MODEL, FORGOTTEN)

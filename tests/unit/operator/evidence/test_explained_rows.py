@@ -7,13 +7,14 @@ import numpy as np
 import pytest
 from sluice_core.api.status import NotificationStatus
 from sluice_core.message import Message
-from sluice_core.phase import Outcome, PauseReason, Phase
+from sluice_core.phase import Outcome, Phase
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller import explainer
 from sluice_operator.evidence.explained_rows import AttemptRows
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.rules.result import pause_rollout, start_rollback
+from sluice_operator.rollout.status import PauseReason
 from support.ledger.inputs import record_inputs
 from support.rollout.pairs import AMOUNT, MANY_CLASSES
 from support.rollout.specs import NOW

@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import numpy as np
 import pytest
-from sluice_core.api.gate import Gate
+from sluice_core.api.v1alpha1 import Gate
 from sluice_core.tally import TallyQuery
 from sluice_core.types import Arm, GateQuery
 from sluice_judge.evidence import Evidence

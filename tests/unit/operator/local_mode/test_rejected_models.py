@@ -4,7 +4,8 @@ from collections import defaultdict
 
 import pytest
 from sluice_cli.main import app
-from sluice_core.phase import ActionVerb, Phase
+from sluice_core.phase import Phase
+from sluice_core.types import ActionVerb
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock

@@ -8,9 +8,9 @@ import pytest
 from sluice_core.api.holds import select_keys
 from sluice_core.api.server import Server
 from sluice_core.api.status import ModelDeploymentStatus
-from sluice_core.phase import ActionVerb as Verb
 from sluice_core.phase import Phase
 from sluice_core.types import Action, Revision
+from sluice_core.types import ActionVerb as Verb
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.status import StatusView
 from sluice_operator.rollout import decide

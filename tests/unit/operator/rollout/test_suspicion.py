@@ -5,7 +5,7 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.api.defaults import sum_guardrail_alpha
-from sluice_core.api.metric import Metric
+from sluice_core.api.v1alpha1 import Metric
 from sluice_core.phase import Phase
 from sluice_core.types import Action, ActionVerb, Arm, Verdict, Window
 from sluice_judge.gates import fill_gate

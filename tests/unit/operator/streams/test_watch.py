@@ -13,8 +13,7 @@ from sluice_core.errors import SpecError
 from sluice_core.types import DesiredTraffic, Outage, Routes, ServingStatus
 from sluice_kube.resources import MODEL_DEPLOYMENT, Object
 from sluice_operator.evidence.by_metric import EvidenceByMetric
-from sluice_operator.kube.cache import Key, ObjectCache
-from sluice_operator.rollout.conditions import Condition
+from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.rollout.interfaces import Clients
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.streams.combined import STILL_SCORING, add_stream
@@ -35,8 +34,8 @@ class World:
         url = f"http://127.0.0.1:{servers.enter_context(self.process.serve())}"
         self.replicas: Replicas | SpecError = Replicas(running=(Replica(name="pod-0", url=url),))
         self.now, self.store, self._versions = 0.0, ObjectCache(), count(1)
-        self.removed: list[Key] = []
-        self.notified: list[Key] = []
+        self.removed = []
+        self.notified = []
         intervals = StreamIntervals(active=1, idle=1, status=30)
         self.watch = StreamWatch(
             self, self.store, intervals, self.notified.append, lambda: self.now
@@ -49,7 +48,7 @@ class World:
         self.spec = parse(deployment(**spec)).spec
         self.store.put(MODEL_DEPLOYMENT, self.body)
 
-    def poll(self, seconds: float = 1) -> Condition | None:
+    def poll(self, seconds: float = 1):
         self.now += seconds
         self.watch.poll_due()
         return next(iter(self.watch.describe(self.body)[0]), None)
@@ -65,7 +64,7 @@ class World:
             raise self.replicas
         return self.replicas
 
-    def remove(self, key: Key) -> None:
+    def remove(self, key) -> None:
         self.removed.append(key)
 
     def observe(self, name: str) -> ServingStatus:
@@ -81,7 +80,7 @@ def world() -> Iterator[World]:
         yield World(servers)
 
 
-def summarize(condition: Condition | None) -> tuple[bool | None, str, str]:
+def summarize(condition) -> tuple[bool | None, str, str]:
     assert condition is not None
     return condition.status, condition.reason, condition.message
 
