@@ -29,7 +29,6 @@ from sluice_operator.controller.gateway.sync import GRACE_SECONDS, Delivery, Gat
 from sluice_operator.controller.watch import WATCHED_KINDS
 from sluice_operator.gateway.token_file import build_token
 from sluice_operator.kube.cache import ObjectCache
-from sluice_operator.kube.rbac import GATEWAY_SECRET
 from support.charts.helm import alone, rendered
 from support.cli.command_line import sluice
 from support.cli.printed import find_line, find_numbers
@@ -277,7 +276,7 @@ def test_without_a_gateway_nothing_starts_and_the_doctor_reports_what_is_open(wo
 
 
 def test_a_token_is_revoked_even_if_the_gateway_secret_was_deleted(world: World) -> None:
-    world.api.delete(SECRET, HOME, GATEWAY_SECRET)
+    world.api.delete(SECRET, HOME, "sluice-gateway-config")
     world.store_tokens(SHOP_RECORD)
     world.await_code(401, "churn", BATCH)
     assert world.ask("churn", SHOP).status_code == 200

@@ -14,7 +14,6 @@ from zipfile import ZipFile
 
 import httpx
 import pytest
-from sluice.services.ci.check import UNKNOWN_AUTHOR
 from support.console.client import ConsoleClient, Html
 from support.data.training_projects import write_tumour_project
 from support.eventually import eventually
@@ -263,7 +262,7 @@ def test_an_auditor_traces_a_request_and_exports_the_dossier(stages, production,
         assert find_model(audit("at", "now"))["decisions"] == listed["decisions"]
         trace = eventually(lambda: audit("request", "traced"), within=60, every=1.0)
         (model,) = trace["predictions"][0]["deployment"]["models"]
-        assert (model["training"]["trainers"], trace["gaps"]) == ([UNKNOWN_AUTHOR], [])
+        assert (model["training"]["trainers"], trace["gaps"]) == (["sluice-ci"], [])
         dossier = audit("export", MODEL, "--to", "dossier")
     assert (dossier["digest"], dossier["verified"]) == (stable["digest"], True)
     page = (stages.folder / "dossier" / "dossier.html").read_text()

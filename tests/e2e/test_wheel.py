@@ -13,7 +13,7 @@ import pytest
 import yaml
 from packaging.version import Version
 from sluice.services.installation.registry_access import open_registry
-from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
+from sluice.services.installation.target import Target
 from sluice_components.register.stage import digest_model
 from sluice_components.registry import folder_of
 from sluice_package.package import ModelPackage
@@ -209,7 +209,7 @@ def test_the_notebook_promotes_a_model_and_saves_the_project_that_trains_it(
     project = tmp_path / "churn"
     trained = json.loads(run("sluice", "train", "-o", "json", cwd=project))
     again = ModelPackage.open(Path(trained["package"]))
-    with open_registry(Target(), tmp_path / DEFAULT_WORKSPACE) as registry:
+    with open_registry(Target(), tmp_path / "build/sluice") as registry:
         promoted = ModelPackage.open(folder_of(registry.find_version("models:/churn/2")))
     assert digest_model(again) == digest_model(promoted)
 

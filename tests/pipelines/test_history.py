@@ -10,7 +10,7 @@ import pytest
 import sluice
 from sklearn.metrics import f1_score, root_mean_squared_error
 from sluice.services.installation.target import Target
-from sluice.services.rehearse.history.replay import SAVE_DAYS, TABLE, HistoryOptions, Replay
+from sluice.services.rehearse.history.replay import SAVE_DAYS, HistoryOptions, Replay
 from sluice.services.rehearse.policy import read_policy
 from sluice_cli.main import app
 from sluice_core.errors import SpecError
@@ -89,7 +89,7 @@ class Watched(Replay):
 
     def export(self):
         super().export()
-        newest = pd.read_parquet(self.folder / TABLE)["time"].max().tz_localize(UTC)
+        newest = pd.read_parquet(self.folder / "rows.parquet")["time"].max().tz_localize(UTC)
         self.ages["table"].append(self.world.now - newest)
 
     def open_ledger(self, file):

@@ -17,7 +17,7 @@ from sluice.services.impact.graph import build_graph, find_readers
 from sluice.services.impact.models import read_registry
 from sluice.services.installation.registry import tracking_uri
 from sluice_components.project.load import load_project
-from sluice_components.registry import DIGEST_TAG, connect
+from sluice_components.registry import connect
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_monitor.retraining.training import take_fingerprints
 from sluice_operator.local_mode.home import Home
@@ -297,7 +297,7 @@ def test_a_server_is_read_page_by_page(shop, tmp_path):
         for name, digest in (("foreign", ""), ("lost", "sha256:0"), ("whole", trained.digest)):
             client.create_registered_model(name)
             source = f"{run.artifact_uri}/{name}"
-            client.create_model_version(name, source, run.run_id, tags={DIGEST_TAG: digest})
+            client.create_model_version(name, source, run.run_id, tags={"sluice.digest": digest})
         client.set_registered_model_alias("whole", "champion", "1")
         foreign, lost, whole = read_registry(uri, page_size=1)
         words = ("impact", "file", shop.folder / "shops.csv", "--registry", uri)

@@ -10,7 +10,6 @@ from pathlib import Path
 import pandas as pd
 import pytest
 from sluice_components.evaluation_report import Evaluation
-from sluice_components.notify.stage import WEBHOOK
 from sluice_components.registry import set_champion, version_by_alias
 from sluice_package.package import ModelPackage
 from sluice_pipelines.errors import PipelineFailedError
@@ -144,7 +143,7 @@ def test_the_cluster_pipeline_also_runs_locally_and_reports_its_end(tmp_path, mo
     pipeline = training_pipeline(tumour_project(tmp_path), cluster=ClusterTarget(settings=settings))
     (tmp_path / "tumours.csv").unlink()
     with listener(204) as (address, heard), use_local_kubeflow(tmp_path / "outputs"):
-        monkeypatch.setenv(WEBHOOK, address)
+        monkeypatch.setenv("SLUICE_WEBHOOK_URL", address)
         with pytest.raises(RuntimeError, match="ingest"):
             pipeline(base=str(tmp_path))
     assert [(one["pipeline"], one["state"]) for one in heard] == [("train-tumours", "FAILED")]

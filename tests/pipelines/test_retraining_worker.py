@@ -12,7 +12,7 @@ import pytest
 import yaml
 from sluice_components.registry import connect, set_champion
 from sluice_monitor.retraining.kubeflow import train_in_kubeflow
-from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Report, Request
+from sluice_monitor.retraining.launcher import Report, Request
 from sluice_monitor.retraining.process import WORKER, build_local_retrainer
 from sluice_monitor.retraining.training import TrainingOptions, carry_out
 from sluice_operator.local_mode.home import Home
@@ -98,7 +98,7 @@ def test_a_job_uses_external_data_and_registry_and_reports_a_refusal(trained, tm
     (tmp_path / "tumours.csv").unlink()
     (tmp_path / "cluster.yaml").write_text(yaml.safe_dump({"base": str(tmp_path / "data")}))
     variables = {
-        REQUEST_VARIABLE: REQUEST.model_dump_json(),
+        "SLUICE_RETRAINING_REQUEST": REQUEST.model_dump_json(),
         "MLFLOW_TRACKING_URI": trained[1],
         "TMPDIR": str(tmp_path),
     }

@@ -18,7 +18,6 @@ from mlserver.types import InferenceRequest
 from prometheus_client import REGISTRY
 from sluice_features.online import open_store, write_values
 from sluice_package.schema import Schema
-from sluice_serving.request_id import DEADLINE_HEADER
 from sluice_serving.runtime import SluiceModel
 from support.eventually import eventually
 from support.messages import assert_message
@@ -213,7 +212,7 @@ def test_a_model_loads_during_an_outage_and_its_errors_name_the_view(create, sil
 
 def test_a_lookup_ends_at_the_deadline_of_the_gateway(create, silent_url):
     model = load(create(feature_store=silent_url, feature_timeout_seconds=0.2))
-    headers = {DEADLINE_HEADER: str(int((time.time() + 0.02) * 1000))}
+    headers = {"x-sluice-deadline": str(int((time.time() + 0.02) * 1000))}
     body = build_body(1) | {"parameters": {"headers": headers}}
     assert_message(fail(lambda: predict(model, body), 504), "timeout", mask=VARYING)
 

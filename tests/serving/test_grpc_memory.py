@@ -15,7 +15,6 @@ from sluice_serving import admission, grpc_size, limits, memory_budget
 from sluice_serving.adapter import grpc_limit, patches
 from sluice_serving.memory_budget import MemoryBudget
 from sluice_serving.metrics import Outcome
-from sluice_serving.request_id import FALLBACK_HEADER
 from sluice_serving.served_model import ServedModel
 from support.serving.process import free_ports
 
@@ -115,7 +114,7 @@ def test_a_cancelled_call_holds_its_memory_until_the_model_has_finished(run, mon
 
 
 @pytest.mark.parametrize(
-    ("metadata", "outcomes"), [([], [Outcome.FAILED]), ([(FALLBACK_HEADER, "1")], [])]
+    ("metadata", "outcomes"), [([], [Outcome.FAILED]), ([("x-sluice-fallback", "1")], [])]
 )
 def test_waiting_too_long_for_the_model_is_a_failure_unless_it_is_a_fallback(
     run, monkeypatch, metadata, outcomes

@@ -17,7 +17,6 @@ from sluice_core.signing.stage import (
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller.stage_signer import SWEEP_SECONDS
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.simulation.behaviour import Behaviour
 
@@ -94,6 +93,6 @@ class Stage(SimulatedLaptop):
 
     def read_claim(self, attempt: int) -> StageClaim | None:
         """Return the unverified claim in the record of an attempt."""
-        run = self.home.objects.get(ROLLOUT_RUN, NAMESPACE, run_name(NAME, attempt)) or {}
+        run = self.home.objects.get(ROLLOUT_RUN, "default", run_name(NAME, attempt)) or {}
         text = run["status"].get("statement")
         return parse_statement(text).claim if text else None

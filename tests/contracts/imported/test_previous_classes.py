@@ -4,7 +4,6 @@ import pytest
 import sluice
 from sklearn.linear_model import LogisticRegression
 from sluice._helper import SHARED
-from sluice.services.installation.target import DEFAULT_WORKSPACE
 from sluice_components.project.load import load_project
 from support.cli import command_line
 from support.models.importing import INPUTS, TRAIN
@@ -15,7 +14,7 @@ ROWS = TRAIN[[*INPUTS, "left"]]
 
 @pytest.fixture
 def client(tmp_path):
-    yield sluice.Client(workspace=tmp_path / DEFAULT_WORKSPACE)
+    yield sluice.Client(workspace=tmp_path / "build/sluice")
     SHARED.stop()
 
 

@@ -18,7 +18,6 @@ from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
 from sluice_components.project.source import Source
 from sluice_package.example_requests import build_example_inputs
-from sluice_package.package import IMPORT
 from sluice_package.predictor import NoAnswerError, load_predictor
 from support.messages import assert_message, raises
 
@@ -185,6 +184,6 @@ def test_personal_categories_of_a_booster_are_not_in_the_metadata(tmp_path):
 
 def test_an_ordinary_package_has_only_the_fields_of_earlier_releases(tmp_path):
     made, _ = build(tmp_path, ["oak", "elm"], [lenient()], "csv")
-    (described,) = json.loads(made.package.read(IMPORT))["inputs"]
+    (described,) = json.loads(made.package.read("sluice/import.json"))["inputs"]
     assert described == {"name": "x", "dtype": "str", "categories": None}
     assert "example" not in made.package.contract.model_dump()

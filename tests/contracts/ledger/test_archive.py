@@ -16,7 +16,6 @@ import duckdb
 import numpy as np
 import pytest
 from pydantic_core import to_json
-from sluice_ledger.api_types import COLUMNS
 from sluice_ledger.archive import parquet
 from sluice_ledger.archive.folder import Folder
 from sluice_ledger.archive.policy import POLICY_FILE, ArchivePolicy
@@ -37,7 +36,6 @@ from sluice_ledger.recorded_inputs import InputBlock, RecordingPolicy
 from sluice_ledger.records import Label, Prediction, Target
 from sluice_ledger.retention import Retention
 from sluice_ledger.sampling import PROBE_RATE, select_sample
-from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.server.request_body import RECORD_TYPES, parse_body
 from sluice_ledger.server.settings import SettingsError, settings_of
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -51,6 +49,7 @@ from support.ledger.world import Hands, new_database, shared_postgres
 from support.servers.object_store import object_store
 from support.tiers import integration
 
+COLUMNS = "application/vnd.sluice.columns+json"
 DAY = 86_400
 PAIRS = PairedOutcomesQuery(deployment="churn", stable="churn-a", candidate="churn-b", cursor=0)
 IDS = [f"r{one}" for one in range(1000)]
@@ -390,7 +389,7 @@ def test_retries_are_archived_once(site: Site) -> None:
 
 def test_an_unsampled_request_is_found_before_and_after_it_is_in_a_file(site: Site) -> None:
     ledger, request = site.open(NOBODY).in_namespace("bank"), 'é"\\\n'
-    tags = MappingProxyType({REPLACED_KEY: "=0"})
+    tags = MappingProxyType({"(replaced)": "=0"})
     ledger.append_predictions([answered(request), answered(request, row=1, segments=tags)])
     ledger.append_predictions([answered("odd", at=1e300, confidence=np.float32(0.5))])
     ledger.in_namespace("shop").append_predictions([answered(request, "churn-b")])

@@ -13,7 +13,7 @@ from sluice_ledger.batch import digest_user, sha256_digest
 from sluice_ledger.blocks import PredictionBlock, expand_blocks
 from sluice_ledger.erasure import ErasureList
 from sluice_ledger.errors import LedgerError, StoreError
-from sluice_ledger.monitoring import NO_DEPLOYMENT, DocumentKey, DocumentKind
+from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import CohortOutcomesQuery, PairedOutcomesQuery, PairLogQuery
 from sluice_ledger.records import Target
@@ -24,6 +24,7 @@ from support.ledger.postgres_server import postgres, programs
 from support.ledger.rows import answered, happened, queued, served, truth
 from support.ledger.world import Hands, new_database
 
+NO_DEPLOYMENT = "(none)"
 STABLE, CANDIDATE = "churn-a", "churn-b"
 ANN, BOB = "ann@example.com", "bob@example.com"
 

@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 from sluice_judge.validity.flaws import doubt_server
-from sluice_ledger.balance import LABELS, tag_context
+from sluice_ledger.balance import tag_context
 from sluice_ledger.queries import BalanceQuery, FitQuery
 from sluice_ledger.records import Target
 from sluice_operator.evidence.label_checks import read_rows
@@ -91,5 +91,5 @@ def test_balance_finds_pinned_callers_but_not_changes_over_time(world, ledger, i
         )
         for of_labels in (False, True)
     ]
-    assert [sorted(one.ticks) for one in found] == [["age", "caller"], [LABELS]]
-    assert found[0].add(found[1]).list_unequal() == [LABELS, "caller"] * is_pinned
+    assert [sorted(one.ticks) for one in found] == [["age", "caller"], ["(labels)"]]
+    assert found[0].add(found[1]).list_unequal() == ["(labels)", "caller"] * is_pinned

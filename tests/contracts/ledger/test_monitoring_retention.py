@@ -10,13 +10,14 @@ from sluice_ledger.batch import RecordBatch, RequestSubject, sha256_digest
 from sluice_ledger.postgres.store import PostgresLedger
 from sluice_ledger.queries import SkewOutcomesQuery
 from sluice_ledger.served_rows import RowCheck, SkewVerdict, digest_entity
-from sluice_ledger.sql_monitoring import DAY_SECONDS, EXPIRED_AT_ONCE
+from sluice_ledger.sql_monitoring import EXPIRED_AT_ONCE
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, document_key, queued, reviewed, served, summarized, truth
 from support.ledger.world import Hands, new_database
 from support.tiers import integration
 
+DAY_SECONDS = 86_400
 STABLE = "churn-a"
 
 

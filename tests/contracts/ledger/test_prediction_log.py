@@ -6,7 +6,6 @@ import pytest
 from sluice_ledger.blocks import BlockLedger, PredictionBlock, expand_blocks
 from sluice_ledger.monitoring import PAGE_ROWS
 from sluice_ledger.queries import CohortOutcomesQuery, RequestQuery
-from sluice_ledger.segments import REPLACED_KEY
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.outcomes import kpi_outcomes
 from support.ledger.rows import answered, happened, truth
@@ -119,7 +118,7 @@ def test_a_request_shows_which_values_replaced_its_predictions(ledger, repeats):
         confidences=None,
         mirrored=False,
         at=1000.0,
-        segments={REPLACED_KEY: tags},
+        segments={"(replaced)": tags},
     )
     if isinstance(ledger, BlockLedger):
         ledger.append_blocks([block])

@@ -6,12 +6,13 @@ from itertools import permutations
 import pytest
 from sluice_ledger.batch import RecordBatch
 from sluice_ledger.queries import FeedbackQuery
-from sluice_ledger.records import SHARED, Label, Prediction
+from sluice_ledger.records import Label, Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.ledger.inputs import record_inputs
 from support.ledger.outcomes import arm_outcomes, kpi_outcomes, paired_outcomes
 from support.ledger.rows import answered, happened, queued, truth
 
+SHARED = "*"
 NAMES = ("risk", "returns")
 
 

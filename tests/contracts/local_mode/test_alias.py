@@ -1,7 +1,7 @@
 """`sluice up` follows an alias in the registry of its workspace."""
 
 from sluice.services.installation.registry import tracking_uri
-from sluice_components.registry import CHAMPION, DIGEST_TAG, connect, version_by_alias
+from sluice_components.registry import connect, version_by_alias
 from sluice_operator.gateway.revision_routes import ROUTE_HEADER
 from sluice_package.manifest import read_manifest
 from support.cli.printed import find_line
@@ -14,12 +14,12 @@ def test_the_version_that_the_alias_moves_to_serves_and_becomes_champion(tmp_pat
     client.create_registered_model(NAME)
 
     def release(package):
-        tags = {DIGEST_TAG: read_manifest(package).digest}
+        tags = {"sluice.digest": read_manifest(package).digest}
         version = client.create_model_version(NAME, package.as_uri(), tags=tags).version
         client.set_registered_model_alias(NAME, "challenger", version)
         moved = version_by_alias(client, NAME, "challenger")
         eventually(
-            lambda: version_by_alias(client, NAME, CHAMPION) == moved, START_SECONDS, every=0.2
+            lambda: version_by_alias(client, NAME, "champion") == moved, START_SECONDS, every=0.2
         )
 
     with laptop_in(tmp_path, in_process=True) as laptop:

@@ -5,7 +5,6 @@ from contextlib import closing
 import httpx
 import pytest
 from mlflow.pyfunc.scoring_server.client import ScoringServerClient
-from sluice.services.installation.home import TOKEN_FILE
 from sluice_client import Predictor
 from sluice_ledger.url import open_ledger
 from support.eventually import eventually
@@ -14,6 +13,7 @@ from support.local.world import IMMEDIATE, laptop_in
 from support.models.packages import LOAN_COLUMNS, loan_package, loans
 from support.serving.loan_requests import request_of
 
+TOKEN_FILE = "tokens/sluice-ledger/label-token"
 ROWS = loans(200, seed=8)[[column.name for column in LOAN_COLUMNS.columns]]
 RECORD = {"amount": 5000.0, "age": 40, "region": "north", "member": True}
 INFER = "/v2/models/loans/infer"

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 import sluice as api
-from sluice_features.online import STORE_VARIABLE, open_store
+from sluice_features.online import open_store
 from sluice_features.online.backend import FILL_PREFIX, STATUS
 from sluice_features.online.sqlite import SqliteBackend
 from support.cli.command_line import sluice
@@ -48,7 +48,7 @@ def fill_without_erased():
 def test_a_store_that_lost_its_data_is_filled_without_erased_subjects(
     shop, url, store, monkeypatch
 ):
-    monkeypatch.setenv(STORE_VARIABLE, url)
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", url)
     api.Client().fill_features()
     assert "without leading zeros" in erase(shop, f"00{ERASED}")[1]["problem"]
     assert erase(shop)[0] == "Complete"
@@ -71,7 +71,7 @@ def test_a_store_that_lost_its_data_is_filled_without_erased_subjects(
 
 @pytest.mark.slow
 def test_what_a_killed_fill_has_written_is_reported_and_then_deleted(shop, url, store, monkeypatch):
-    monkeypatch.setenv(STORE_VARIABLE, url)
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", url)
     api.Client().fill_features()
     view = next(one for one in store.list_views() if one.spec.name == "spending")
     staged = f"{FILL_PREFIX}{view.spec.digest}:killed"
@@ -98,7 +98,7 @@ def test_the_files_of_valkey_have_no_trace_of_an_erased_subject(shop, valkey, mo
     request.addfinalizer(lambda: valkey.call("ACL", "SETUSER", "default", "+@all"))
     configure("rdbcompression", "no", "appendonly", "yes", "save", "3600 1")
     eventually(lambda: not valkey.call("INFO")["aof_rewrite_in_progress"])
-    monkeypatch.setenv(STORE_VARIABLE, valkey.url)
+    monkeypatch.setenv("SLUICE_FEATURE_STORE", valkey.url)
     api.Client().fill_features()
     valkey.call("SAVE")
 

@@ -2,7 +2,7 @@
 
 import pyarrow.parquet as pq
 import pytest
-from sluice_components.materialize.stage import SHRINK_VARIABLE, fill_view
+from sluice_components.materialize.stage import fill_view
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
 from sluice_features.definition import Aggregate, Key, ViewSpec
@@ -74,7 +74,7 @@ def test_a_copy_of_an_earlier_release_is_protected_unless_it_is_exempt(store, fi
     store.backend.drop(SIZE_PREFIX + WEEK.digest)
     with pytest.raises(StoreError, match="from 100 keys to 5"):
         fill(visits(5))
-    monkeypatch.setenv(SHRINK_VARIABLE, "carts, visits")
+    monkeypatch.setenv("SLUICE_ALLOW_SHRINK", "carts, visits")
     assert fill(visits(5)).keys == 5
 
 

@@ -1,11 +1,13 @@
 """Direct access to a registry's file agrees with MLflow's client."""
 
 import pytest
-from sluice.services.erasure.free_text import _REASON_TAG, _list_registry_texts
+from sluice.services.erasure.free_text import _list_registry_texts
 from sluice.services.impact.models import _search_versions
-from sluice_components.registry import DIGEST_TAG, connect, version_by_number
+from sluice_components.registry import connect, version_by_number
 from sluice_components.registry_address import sqlite_uri
 from sluice_components.registry_file import RegistryFile
+
+DIGEST_TAG = "sluice.digest"
 
 
 @pytest.fixture(scope="module")
@@ -54,11 +56,11 @@ def test_an_erasure_searches_the_same_texts(both):
     file, client = both
     assert file.lacks_experiment("churn")
     experiment = client.create_experiment("churn")
-    run = client.create_run(experiment, tags={_REASON_TAG: "for u1", "other": "tag"})
+    run = client.create_run(experiment, tags={"sluice.retraining.reason": "for u1", "other": "tag"})
     client.delete_run(run.info.run_id)
     client.update_model_version("churn", "4", "about u1")
     assert not file.lacks_experiment("churn")
-    assert set(file.list_texts(_REASON_TAG)) == set(_list_registry_texts(client))
+    assert set(file.list_texts("sluice.retraining.reason")) == set(_list_registry_texts(client))
 
 
 def test_runs_on_a_separate_tracking_server_are_left_to_mlflow(tmp_path, monkeypatch):
@@ -66,7 +68,7 @@ def test_runs_on_a_separate_tracking_server_are_left_to_mlflow(tmp_path, monkeyp
     monkeypatch.setenv("MLFLOW_REGISTRY_URI", uri)
     monkeypatch.setenv("MLFLOW_TRACKING_URI", sqlite_uri(tmp_path / "runs.db"))
     assert not RegistryFile(uri).lacks_experiment("churn")
-    assert RegistryFile(uri).list_texts(_REASON_TAG) is None
+    assert RegistryFile(uri).list_texts("sluice.retraining.reason") is None
 
 
 def test_other_cases_are_left_to_mlflow(both, tmp_path):

@@ -1,6 +1,6 @@
 """How Seldon handles a Model."""
 
-from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_EXPERIMENT, SELDON_MODEL
+from sluice_kube.resources import SELDON_EXPERIMENT, SELDON_MODEL
 from support.eventually import eventually
 from support.seldon.double_world import GIVE_UP_SECONDS, SETTLE_SECONDS, SeldonWorld
 
@@ -184,4 +184,4 @@ def _renew(world: SeldonWorld, model: str, uri: str) -> None:
 
 
 def _numbered(body: dict) -> None:
-    body["metadata"].setdefault("annotations", {})[EPOCH_ANNOTATION] = "7"
+    body["metadata"].setdefault("annotations", {})["sluice.dev/epoch"] = "7"

@@ -19,7 +19,6 @@ from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.recorded_inputs import iterate_inputs
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.contract import Contract
-from sluice_package.layout import SEGMENTS
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, Schema
 from sluice_package.seal import seal
@@ -452,8 +451,8 @@ def write_sample(folder):
     contract = Contract(input=Schema(columns=columns), target="y", classes=("0", "1"))
     frame = pd.DataFrame({"age": range(100), "town": ["a", "b"] * 50, "y": [0, 1] * 50})
     towns = SegmentColumn(column="town", type="string", values={"a": "a", "b": "b"})
-    (folder / SEGMENTS).parent.mkdir(parents=True)
-    (folder / SEGMENTS).write_text(Segments(columns=(towns,)).model_dump_json())
+    (folder / "sluice/segments.json").parent.mkdir(parents=True)
+    (folder / "sluice/segments.json").write_text(Segments(columns=(towns,)).model_dump_json())
     (folder / "MLmodel").touch()
     profile = profile_frame(frame, contract.profiled)
     seal(folder, contract=contract, profile=profile, lineage={}, metrics={}, card="")

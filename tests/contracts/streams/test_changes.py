@@ -23,7 +23,6 @@ from sluice_features.online.writer import read_clock
 from sluice_features.sql.duckdb_session import DuckDbSession
 from sluice_monitor.skew.offline_topic import OfflineTopic
 from sluice_package.schema import ColumnType
-from sluice_topics.changes import UNCHANGED
 from support.data.tables import contract
 from support.features import oracle
 from support.features.online import read_rows
@@ -31,6 +30,7 @@ from support.features.oracle import HOUR, START
 from support.kafka.broker import Record
 from support.monitor.served_view import ServedView
 
+UNCHANGED = "__debezium_unavailable_value"
 CUSTOMERS = range(5)
 VIEW = {
     "name": "orders",

@@ -6,7 +6,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from scipy import signal, stats
-from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES, SIXTH_RULES
+from sluice_core.rules_version import CURRENT_RULES
 from sluice_core.tally import TallyQuery
 from sluice_judge.error_gain import Gain
 from sluice_judge.evidence import Evidence
@@ -17,6 +17,8 @@ from sluice_judge.pairs.units import _SAME_SIDE, Unit, Units
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.tables import PairTable
 
+FIRST_RULES = 1
+SIXTH_RULES = 6
 DAY, MONDAY = 86_400, 19_723
 TEST = GateHypotheses(
     metric="MeanAbsoluteError",

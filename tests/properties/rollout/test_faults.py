@@ -1,7 +1,6 @@
 """The state machine finds the faults of earlier rules, and the guard stops a faulty rule."""
 
 import pytest
-from sluice_core.rules_version import FIRST_RULES
 from sluice_operator.rollout import findings, guard
 from sluice_operator.rollout.decide import RULES
 from support.rollout.machine.search import (
@@ -12,6 +11,7 @@ from support.rollout.machine.search import (
     use_rules,
 )
 
+FIRST_RULES = 1
 START, WAIT, PROCEED, FINISH = ("start",), ("wait",), ("proceed",), ("finish",)
 PROMOTE, UNDO, BAKE = ("ask", "Promote"), ("ask", "Undo"), ("wait", 31)
 TRADE_OFF, REQUESTS = ("send_pairs", "trade-off"), ("send_requests",)

@@ -5,7 +5,6 @@ from typing import Any
 
 from sluice_components.project.config import Project
 from sluice_package.atomic_write import write_atomically
-from sluice_package.layout import VIEWS
 from sluice_package.views import PackagedView, PackagedViews
 
 from support.models.packages import LOAN_CONTRACT, loan_model, seal_loans, write_model
@@ -67,7 +66,7 @@ def write_package(folder: Path, project: Project) -> Path:
     ]
     write_model(folder, loan_model())
     packaged = PackagedViews(views=tuple(views), keys=project.columns[:1])
-    write_atomically(folder / VIEWS, packaged.model_dump_json().encode())
+    write_atomically(folder / "sluice/views.json", packaged.model_dump_json().encode())
     seal_loans(folder, LOAN_CONTRACT)
     return folder
 

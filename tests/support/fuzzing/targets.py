@@ -14,7 +14,6 @@ import numpy as np
 import orjson
 import pandas as pd
 from sluice_core.api.serving import Stream
-from sluice_ledger.api_types import EVENTS, LABELS
 from sluice_ledger.records import Prediction, Target
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.request_body import RECORD_TYPES, describe_result, parse_body
@@ -199,7 +198,7 @@ class Labels:
 
     def __call__(self, data: bytes) -> bool:
         name, media, body = split(data)
-        path = EVENTS if name == b"events" else LABELS
+        path = "/v1/events" if name == b"events" else "/v1/labels"
         kind = next(one for one in RECORD_TYPES if one.path == path)
         try:
             parsed = parse_body(kind, media.decode("latin-1"), body)
@@ -209,7 +208,7 @@ class Labels:
             ledger, batch = self._ledger, parsed.batch
             result = (
                 ledger.take_events(batch.events)
-                if path == EVENTS
+                if path == "/v1/events"
                 else ledger.take_labels(batch.labels)
             )
             status, document = 200, describe_result(result, parsed.all_refused(result.refused))

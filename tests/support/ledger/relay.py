@@ -8,7 +8,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
 import httpx
-from sluice_ledger.api_types import AUDIT_ENTRIES
 
 Cut = Callable[[list[dict[str, Any]], bool], bool]
 """Returns whether to cut off an append, given its events and whether the service has them."""
@@ -31,7 +30,7 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         relay, body = self.server, self.rfile.read(int(self.headers.get("content-length", 0)))
-        is_append = (self.command, self.path.partition("?")[0]) == ("POST", AUDIT_ENTRIES)
+        is_append = (self.command, self.path.partition("?")[0]) == ("POST", "/v1/audit/entries")
         events = json.loads(body)["events"] if is_append else []
         if not (upstream := relay.upstream) or relay.cut(events, False):  # noqa: FBT003 - a callable
             return

@@ -11,7 +11,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb, Event
 from sluice_kube.resources import ROLLOUT_ACTION, Object
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.registry.interface import ModelRegistry
 from sluice_operator.rollout.findings import list_keys
 from sluice_operator.rollout.revision import build_revision
@@ -103,7 +103,7 @@ class SimulatedLaptop:
         spec = {"target": NAME, "revision": revision_name(version), "verb": verb, "by": "jo"}
         if verb is ActionVerb.ACCEPT:
             spec |= {"holds": list(list_keys(self.status, verb, revision_name(version)))}
-        metadata = {"namespace": NAMESPACE, "name": f"ask-{len(self.asked)}"}
+        metadata = {"namespace": "default", "name": f"ask-{len(self.asked)}"}
         body = {"metadata": metadata, "spec": spec | {"reason": "because"}}
         self.asked.append(self.home.objects.create(ROLLOUT_ACTION, body))
 

@@ -46,7 +46,7 @@ from sluice_serving.record_batch import BatchScorer, RecordBatch, build_document
 from sluice_streams.deployment import DeploymentWatch
 from sluice_streams.ledger.outcomes import LABELS, Outcome, parse_outcomes, submit_outcomes
 from sluice_streams.scoring.batch import Reply
-from sluice_streams.scoring.messages import LEDGER_HEADER, Outgoing
+from sluice_streams.scoring.messages import Outgoing
 from sluice_streams.scoring.recorder import append_predictions, read_predictions
 from sluice_streams.scoring.records import Record, RecordParser
 from sluice_streams.scoring.scorer import Scorer
@@ -320,7 +320,7 @@ def stream(run: Run) -> str:
     fake: Any = _Topics(site)
     for rows in run.iter_days():
         scorer.process(_to_messages(list_records(rows)), parser, fake, fake, status)
-        results = (Message(headers=[(LEDGER_HEADER, one.entry)]) for one in fake.results)
+        results = (Message(headers=[("sluice-ledger", one.entry)]) for one in fake.results)
         found = [*read_predictions(results, context), *scorer.shadow.mirror_next(fake)]
         append_predictions(site.ledger, [replace(one, at=site.clock()) for one in found], status)
     parsed = list(parse_outcomes(LABELS, _to_messages(run.list_labels()), Decoder({})))

@@ -18,7 +18,7 @@ from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.comparison import compare_models
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.model_interface import ModelInterface
 from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
@@ -75,7 +75,7 @@ class Site:
 
     @property
     def body(self) -> Object:
-        return self.home.objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)
+        return self.home.objects.get(MODEL_DEPLOYMENT, "default", NAME)
 
     def apply(self, **spec: Any) -> None:
         head = {"apiVersion": "sluice.dev/v1alpha1", "kind": "ModelDeployment"}

@@ -23,7 +23,6 @@ from sluice_components.project.config import Project
 from sluice_components.split.stage import split_plain
 from sluice_components.validate.stage import validate_plain
 from sluice_package.atomic_write import write_atomically
-from sluice_package.layout import OBJECTIVE
 from sluice_package.package import ModelPackage
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
@@ -32,6 +31,7 @@ from sluice_pipelines.arguments import build_arguments
 from support.models.packages import write_model
 from support.models.stages import FILES
 
+OBJECTIVE = "sluice/objective.json"
 ROWS = 2400
 MODELS = ("old", "new")
 

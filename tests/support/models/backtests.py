@@ -10,7 +10,6 @@ import pandas as pd
 from sluice_components.backtest.scored_rows import ScoredRows
 from sluice_components.backtest.scoring import BacktestJob, score_table
 from sluice_components.project.source import Source
-from sluice_package.digest import MANIFEST
 from sluice_package.package import ModelPackage
 from sluice_package.seal import seal
 
@@ -64,7 +63,7 @@ def score(candidate: ModelPackage, rows: pd.DataFrame, **keys: Any) -> ScoredRow
 def copy_without(package: ModelPackage, to: Path, *files: str, **parts: Any) -> ModelPackage:
     """Seal a copy of a package that lacks some files, or has other parts."""
     shutil.copytree(package.folder, to)
-    for file in (*files, MANIFEST):
+    for file in (*files, "manifest.json"):
         (to / file).unlink()
     names = ("contract", "profile", "lineage", "metrics", "card")
     seal(to, **{name: getattr(package, name) for name in names} | parts)

@@ -8,9 +8,10 @@ from typing import Any
 
 import httpx
 import pytest
-from sluice_components.registry import DIGEST_TAG, connect
+from sluice_components.registry import connect
 from sluice_operator.registry.mlflow_server import MlflowRegistry
 
+DIGEST_TAG = "sluice.digest"
 URL = "http://127.0.0.1:5000"
 """Nothing connects to it: requests go to the application directly."""
 

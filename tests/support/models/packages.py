@@ -18,13 +18,13 @@ from sklearn.pipeline import Pipeline
 from sklearn.preprocessing import OneHotEncoder, StandardScaler
 from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract, PredictionInterval
-from sluice_package.layout import OBJECTIVE, SEGMENTS
 from sluice_package.objective import Goal, Objective
 from sluice_package.profile import Profile, profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.seal import seal
 from sluice_package.segments import SegmentColumn, Segments
 
+SEGMENTS = "sluice/segments.json"
 TARGET = "late"
 LOAN_COLUMNS = Schema(
     columns=(
@@ -99,7 +99,7 @@ def write_segments(folder: Path) -> None:
 def write_weight(folder: Path, column: str) -> None:
     """Declare an objective with row weights, before sealing."""
     objective = Objective(goal=Goal.CLASSIFY, positive="1", weight=column)
-    write_atomically(folder / OBJECTIVE, objective.model_dump_json().encode())
+    write_atomically(folder / "sluice/objective.json", objective.model_dump_json().encode())
 
 
 def seal_loans(folder: Path, contract: Contract = LOAN_CONTRACT) -> str:

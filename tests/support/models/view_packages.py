@@ -5,7 +5,6 @@ from pathlib import Path
 from sluice_features.definition import Aggregate, Function, Key, ViewSpec
 from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract
-from sluice_package.layout import VIEWS
 from sluice_package.schema import Column
 from sluice_package.views import PackagedView, PackagedViews
 
@@ -53,5 +52,5 @@ def debt_package(
         time=Column(name="asked_at", type="timestamp"),
     )
     write_model(folder, loan_model())
-    write_atomically(folder / VIEWS, views.model_dump_json().encode())
+    write_atomically(folder / "sluice/views.json", views.model_dump_json().encode())
     return seal_loans(folder, contract)

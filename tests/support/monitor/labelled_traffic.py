@@ -16,11 +16,11 @@ from sluice_monitor.performance.check import (
 )
 from sluice_package.contract import Contract
 from sluice_package.objective import Objective
-from sluice_package.reference import CONFIDENCE, PREDICTION, Reference, build_bins
+from sluice_package.reference import Reference, build_bins
 from sluice_package.schema import Column, ColumnType, Schema
 from sluice_package.summary import Summary, summarize
-from sluice_package.variation import DAY
 
+DAY = 86_400.0
 START = 20_000 * DAY
 
 
@@ -67,7 +67,7 @@ def sum_worth(values: np.ndarray) -> WorthOutcomes:
 def build_reference(holdout, times=None, objective: Objective | None = None) -> Reference:
     """The reference of a package with this hold-out set."""
     answers = holdout.answers
-    sketches = {PREDICTION: answers.prediction, CONFIDENCE: answers.confidence}
+    sketches = {"prediction": answers.prediction, "confidence": answers.confidence}
     return Reference(
         contract=Contract(
             input=Schema(columns=(Column(name="x", type=ColumnType.FLOAT),)),

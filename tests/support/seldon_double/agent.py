@@ -15,7 +15,7 @@ from dataclasses import dataclass
 from typing import Any, Self, TypeVar
 
 from aiohttp import ClientError, web
-from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.seldon_double.agent_metric import AgentMetrics
 from support.seldon_double.backend import Answer, Backend, LoadError, Request
@@ -68,7 +68,7 @@ class Doors:
     @classmethod
     def here(cls, pool: PortPool) -> Self:
         """Listen on loopback only."""
-        return cls(host=LOOPBACK, requests=pool.acquire(), metrics=pool.acquire())
+        return cls(host="127.0.0.1", requests=pool.acquire(), metrics=pool.acquire())
 
 
 class Agent:

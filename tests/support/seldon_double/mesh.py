@@ -10,7 +10,7 @@ from typing import Any, Self
 import httpx
 from sluice_core.local.process import Process
 from sluice_operator.backend.local.envoy import parse_clusters, write_watched_json
-from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.eventually import START_SECONDS, eventually
 from support.seldon_double import envoy_table
@@ -33,13 +33,13 @@ class Site:
     @classmethod
     def here(cls, program: str, pool: PortPool) -> Self:
         """Listen on loopback only."""
-        ports = {name: (LOOPBACK, pool.acquire()) for name in (DATA, MIRROR, ADMIN)}
+        ports = {name: ("127.0.0.1", pool.acquire()) for name in (DATA, MIRROR, ADMIN)}
         return cls(program=program, listening=ports)
 
     @classmethod
     def of_pod(cls, program: str = "/usr/local/bin/envoy") -> Self:
         """Listen on the ports of Seldon's Envoy."""
-        ports = {DATA: (EVERYWHERE, 9000), MIRROR: (LOOPBACK, 9001), ADMIN: (EVERYWHERE, 9003)}
+        ports = {DATA: (EVERYWHERE, 9000), MIRROR: ("127.0.0.1", 9001), ADMIN: (EVERYWHERE, 9003)}
         return cls(program=program, listening=ports)
 
 
@@ -89,7 +89,7 @@ class Mesh:
         self._process.close(grace_seconds=0)
 
     def _url(self, name: str) -> str:
-        return f"http://{LOOPBACK}:{self._site.listening[name][1]}"
+        return f"http://127.0.0.1:{self._site.listening[name][1]}"
 
     def _write_clusters(self, tables: list[list[Route]], servers: Addresses) -> frozenset[str]:
         mirror = self._site.listening[MIRROR]

@@ -9,7 +9,7 @@ from typing import Any
 
 import aiohttp
 from sluice_core.local.process import Process
-from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool
+from sluice_operator.backend.local.free_ports import PortPool
 
 from support.eventually import START_SECONDS
 from support.seldon_double.backend import Answer, LoadError, Request
@@ -115,9 +115,9 @@ class MlServerProcess(MlServerBackend):
         models = folder / "models"
         models.mkdir(parents=True)
         port = pool.acquire()
-        super().__init__(f"http://{LOOPBACK}:{port}", models, copied)
+        super().__init__(f"http://127.0.0.1:{port}", models, copied)
         settings = {
-            "host": LOOPBACK,
+            "host": "127.0.0.1",
             "http_port": port,
             "grpc_port": pool.acquire(),
             "metrics_port": pool.acquire(),

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import aiohttp
 from aiohttp import web
-from sluice_operator.backend.local.free_ports import LOOPBACK
 
 from support.seldon_double.agent import Agent, Doors
 from support.seldon_double.backend import LoadError
@@ -23,7 +22,7 @@ from support.seldon_double.release import RELEASES
 ORDERS_PORT = 9010
 REFUSED = 422
 MODELS = Path("/mnt/agent/models")
-RCLONE = f"http://{LOOPBACK}:5572"
+RCLONE = "http://127.0.0.1:5572"
 COPY_SECONDS = 140
 """Enough to copy a package on a busy machine, but less than the scheduler's timeout."""
 
@@ -31,7 +30,7 @@ COPY_SECONDS = 140
 async def main() -> None:
     """Serve until terminated."""
     backend = MlServerBackend(
-        f"http://{LOOPBACK}:{os.environ['SELDON_SERVER_HTTP_PORT']}", MODELS, fetched
+        f"http://127.0.0.1:{os.environ['SELDON_SERVER_HTTP_PORT']}", MODELS, fetched
     )
     doors = Doors(
         host=EVERYWHERE,

@@ -5,7 +5,6 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from sluice_console.front_login import TOKEN_HEADER
 from sluice_core.local.process import Process
 
 from support.console.client import ConsoleClient
@@ -32,7 +31,7 @@ def open_pod_console(stack: Stack) -> Iterator[ConsoleClient]:
     stack.await_rolled_out("deployment/sluice-console")
     headers = {
         "host": "console.example",
-        TOKEN_HEADER: kubectl("create", "token", ACCOUNT, *where).strip(),
+        "x-sluice-id-token": kubectl("create", "token", ACCOUNT, *where).strip(),
     }
     with (
         forwarded("service/sluice-console", 8080, stack.namespace) as port,

@@ -9,7 +9,7 @@ from typing import Any
 
 import pandas as pd
 from sluice.services.deploy.retraining_job import build_cron_job
-from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Request
+from sluice_monitor.retraining.launcher import Request
 from sluice_pipelines.settings import ClusterSettings, StepSettings
 
 from support.house import version
@@ -19,6 +19,7 @@ from support.stack.installation import FILES, NAMESPACE, Object, Stack
 from support.stack.training import BUCKET, Trainer
 from support.stack.users import Plan
 
+REQUEST_VARIABLE = "SLUICE_RETRAINING_REQUEST"
 MODEL = "flights"
 INPUTS = {"dep_delay": "FP64", "distance": "FP64", "hour": "FP64", "origin": "BYTES"}
 MINUTES, SECONDS = 1, 60

@@ -18,7 +18,6 @@ from sluice_core.types import ActionVerb
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_DEPLOYMENT, ROLLOUT_RUN
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.local_mode.home import NAMESPACE
 from support.cli.command_line import sluice
 from support.cli.printed import assert_code
 from support.ledger.audit import build_event
@@ -28,6 +27,7 @@ from support.local.audited_site import Site, approve, build_site, continue_at, c
 from support.local.simulated import HEALTHY, NAME, PLAN, TICK, uri
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, digest_of, policy_body
 
+NAMESPACE = "default"
 RESPONDER = "on-call@example.com"
 
 

@@ -19,7 +19,6 @@ import yaml
 from sluice import Client, InvalidInputError, ModelVersion, WaitTimeoutError, load_model
 from sluice.services.audit_trail.trail import AuditSource, open_trail
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.cluster.objects import LAST_APPLIED
 from sluice.services.installation.cluster_services import connect
 from sluice.services.installation.component import PORTS, Component
 from sluice.services.installation.ledger_access import open_named_ledger
@@ -28,7 +27,6 @@ from sluice.services.installation.target import Target
 from sluice_components.materialize.stage import fill_package_plain
 from sluice_components.project.load import load_project
 from sluice_components.register.stage import RegistryLocation, register
-from sluice_components.registry import DIGEST_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.registry_address import Addresses, find_addresses
 from sluice_core.api.load import load
@@ -79,6 +77,7 @@ from support.servers.object_store import object_store
 from support.serving.process import free_ports
 from werkzeug import Request, Response
 
+LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 pytestmark = pytest.mark.slow
 
 MODEL = "late-trips"
@@ -762,7 +761,7 @@ def model(registry, tmp_path):
     own.create_registered_model("copied")
     for _ in range(2):
         own.create_model_version(
-            "copied", str(tmp_path / "own"), tags={DIGEST_TAG: registry.digest}
+            "copied", str(tmp_path / "own"), tags={"sluice.digest": registry.digest}
         )
     return ModelVersion(name="copied", version=2, digest=registry.digest, workspace=tmp_path)
 

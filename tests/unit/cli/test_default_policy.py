@@ -25,7 +25,6 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.update import update_all
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
-from sluice_package.layout import OBJECTIVE
 from sluice_package.segments import SegmentColumn, SegmentPerformance
 from sluice_package.sketch import CategorySketch
 from support.messages import assert_message
@@ -35,7 +34,7 @@ def package(classes=(500, 500), objective=None, **metrics):
     counts = {str(name): count for name, count in enumerate(classes)}
     usual = {"goal": "classify"} if classes else {"goal": "amount", "loss": "absolute"}
     return SimpleNamespace(
-        manifest=SimpleNamespace(files=[OBJECTIVE]),
+        manifest=SimpleNamespace(files=["sluice/objective.json"]),
         lineage={},
         parse=lambda _file, kind: kind(**(objective or usual)),
         contract=SimpleNamespace(classes=tuple(counts), target="y"),

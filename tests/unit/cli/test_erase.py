@@ -16,7 +16,7 @@ from sluice_components.erasures import load_erasures
 from sluice_ledger.audit import AuditQuery, list_entries
 from sluice_ledger.batch import digest_user, join_subjects
 from sluice_ledger.erasure import ErasureList
-from sluice_ledger.spool import DAMAGED, Spool
+from sluice_ledger.spool import Spool
 from sluice_ledger.sqlite.store import SqliteLedger
 from support.cli.command_line import sluice
 from support.features.projects import write_project
@@ -251,7 +251,7 @@ def test_a_damaged_copy_of_the_list_is_reported(shop):
 def test_a_quarantined_line_about_two_people_is_erased_by_either(tmp_path):
     (spool := tmp_path / "spool").mkdir()
     both = join_subjects(digest_user(BOB), digest_user(ANN))
-    (spool / f"one{DAMAGED}").write_text(f'{{"row_subject":"{both}"}}\n')
+    (spool / "one.damaged").write_text(f'{{"row_subject":"{both}"}}\n')
     erasure = Erasure(target=Target(home=tmp_path), erasures=ErasureList.of([ANN]))
     assert erase_spools(erasure).counts == {"quarantined_lines": 1}
 

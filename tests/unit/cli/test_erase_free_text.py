@@ -15,7 +15,7 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.audit.sender import AuditSender
 from sluice_operator.controller.journal import compress
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from support.cli.command_line import sluice
 from support.ledger.audit import build_event, list_ids
 from support.local.audited import AuditedLaptop
@@ -67,7 +67,7 @@ def act(laptop, verb):
 
 
 def create(home, kind, name, **spec):
-    metadata = {"namespace": NAMESPACE, "name": name}
+    metadata = {"namespace": "default", "name": name}
     return home.objects.create(kind, {"metadata": metadata, "spec": spec})
 
 
@@ -138,10 +138,10 @@ def test_the_operator_does_not_take_a_masked_copy_for_the_last_clearance(tmp_pat
     old = build_event(0, kind=AuditKind.CLEARANCE, data={"message": REASON})
     new = build_event(1, kind=AuditKind.CLEARANCE)
     with SqliteLedger(tmp_path / "ledger.db") as ledger:
-        AuditSender(NAMESPACE, ledger.in_namespace).send([old, new])
+        AuditSender("default", ledger.in_namespace).send([old, new])
         assert ledger.redact_audit([0], actor="", reason="Erasure", subjects=[SUBJECT]) == 1
         before = list_ids(ledger)
-        AuditSender(NAMESPACE, ledger.in_namespace).send([new])
+        AuditSender("default", ledger.in_namespace).send([new])
         assert list_ids(ledger) == before
 
 

@@ -20,7 +20,7 @@ from sluice_components.workspace import record_project_folder
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_operator.local_mode.home import NAMESPACE, PENDING_AUDIT, Home
+from sluice_operator.local_mode.home import Home
 from support.cli.command_line import sluice
 from support.data.people import ERASED, write_people
 from support.eventually import eventually
@@ -51,7 +51,7 @@ def fail(folder, *words):
 def deploy(folder, stable, **status):
     home = Home(root=folder / ".sluice")
     home.create()
-    body = build_deployment(NAMESPACE, str(stable))
+    body = build_deployment("default", str(stable))
     stored = home.objects.put(MODEL_DEPLOYMENT, body)
     home.objects.replace_status(MODEL_DEPLOYMENT, stored | {"status": body["status"] | status})
 
@@ -337,7 +337,7 @@ def test_another_source_for_a_governed_model_waits_for_approval_and_is_logged(sh
     deploy(shop, package, governance=governance | {"settings": settings})
     run(*other, "--replace-source")
     run(*other)
-    (event,) = EventFolder(shop / ".sluice" / PENDING_AUDIT).list_events()
+    (event,) = EventFolder(shop / ".sluice" / "audit-pending").list_events()
     assert (event.kind, event.deployment, event.data["source"]) == (
         "features",
         "fraud",

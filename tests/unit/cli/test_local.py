@@ -3,7 +3,6 @@
 import pytest
 from sluice.services.installation import home as opened
 from sluice.services.installation.local import control as local
-from sluice_base.errors import CODE_MARK
 from sluice_kube.errors import ExternalError
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import AlreadyRunningError
@@ -24,7 +23,7 @@ def test_a_failed_start_is_reported_with_the_logged_error(tmp_path):
 
 
 def test_a_taken_port_suggests_stopping_sluice_in_another_folder(tmp_path):
-    logged = f"{CODE_MARK}PortTaken\nsluice: port 9000 is taken\n"
+    logged = "Error code: PortTaken\nsluice: port 9000 is taken\n"
     assert_message(_refusal(tmp_path, "StartFailed", logged=logged, ended=True), "sluice down")
 
 

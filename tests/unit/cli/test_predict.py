@@ -7,7 +7,7 @@ from contextlib import closing
 import pandas as pd
 import pytest
 import yaml
-from sluice_components.registry import DIGEST_TAG, connect
+from sluice_components.registry import connect
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.url import open_ledger
 from sluice_monitor.controller import ControllerSettings, MonitorController
@@ -28,6 +28,8 @@ from support.messages import assert_message
 from support.models.batches import HEADER, TWO_LOANS, run_batch, seal_project
 from support.models.bomb import write_settings
 from support.models.packages import loans
+
+DIGEST_TAG = "sluice.digest"
 
 
 @pytest.fixture

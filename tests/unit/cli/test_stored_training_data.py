@@ -11,7 +11,6 @@ from sluice.services.erasure.receipt import Erasure
 from sluice.services.erasure.step_outputs import erase_workspace
 from sluice.services.erasure.subject_search import SubjectSearch
 from sluice.services.installation.target import Target
-from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.project.load import load_project
 from sluice_core.api.governance import GovernancePolicy
 from sluice_core.api.v1alpha1 import ModelDeployment
@@ -25,6 +24,7 @@ from support.cli.command_line import sluice
 from support.data.people import ERASED, KEPT, KEY, build_index, write_people
 from support.ledger.rows import answered
 
+KEY_VARIABLE = "SLUICE_PSEUDONYM_KEY"
 DAY = 86_400
 
 

@@ -8,12 +8,13 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 from sluice_components.errors import ExportError, SourceError
-from sluice_components.feast_export import DEFINITIONS, TIME, export_views
+from sluice_components.feast_export import export_views
 from sluice_components.materialize.views import OnlineView
 from sluice_components.project.source import Source
 from sluice_features.definition import Latest
 from support.features import oracle
 
+TIME = "event_timestamp"
 CASE = oracle.generate(5, events=150, rows=300)
 
 
@@ -62,7 +63,7 @@ def test_a_lookup_table_has_one_row_per_key_and_names_stay_text(tmp_path, view):
         TIME: [epoch, epoch],
         name: ["a", None],
     }
-    nodes = ast.walk(ast.parse((tmp_path / DEFINITIONS).read_text()))
+    nodes = ast.walk(ast.parse((tmp_path / "sluice_views.py").read_text()))
     assert {name, "my_plans"} <= {one.value for one in nodes if isinstance(one, ast.Constant)}
 
 
@@ -80,7 +81,7 @@ def test_a_failed_export_keeps_the_earlier_one_and_the_settings(tmp_path, view):
     assert before[folder / "feature_store.yaml"] == b"project: ours\n"
 
 
-@pytest.mark.parametrize("name", [DEFINITIONS, "data/spending.parquet"])
+@pytest.mark.parametrize("name", ["sluice_views.py", "data/spending.parquet"])
 def test_other_files_are_not_overwritten(tmp_path, view, name):
     (tmp_path / "data").mkdir()
     (tmp_path / name).write_text("ours")

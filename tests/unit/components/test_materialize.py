@@ -13,9 +13,11 @@ from sluice_components.materialize.views import OnlineView, list_project_views
 from sluice_components.project.load import load_project
 from sluice_components.project.source import Source
 from sluice_features.definition import Key, Latest, ViewSpec
-from sluice_features.online import STORE_VARIABLE, StoreError, open_store
+from sluice_features.online import StoreError, open_store
 from support.features.projects import write_package, write_project
 from support.house import ROOT, snippets
+
+STORE_VARIABLE = "SLUICE_FEATURE_STORE"
 
 
 def test_the_step_fills_the_views_of_a_package(tmp_path, monkeypatch):

@@ -10,7 +10,7 @@ from sluice_components.errors import ComponentError, ProjectError
 from sluice_components.personal_ingest.stage import fingerprint_privacy_plain, ingest_private_plain
 from sluice_components.privacy.index import SubjectIndex
 from sluice_components.privacy.ledgers import list_ledgers, record_home
-from sluice_components.privacy.plan import KEY_VARIABLE, plan_privacy
+from sluice_components.privacy.plan import plan_privacy
 from sluice_components.privacy.pseudonyms import derive_index_key, mask_column, pseudonymize_column
 from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
@@ -20,6 +20,7 @@ from sluice_package.subjects import spell_subject
 from sluice_pipelines.arguments import build_arguments
 from support.data.people import ERASED, KEPT, KEY, find_text, write_people
 
+KEY_VARIABLE = "SLUICE_PSEUDONYM_KEY"
 ENGINES = pytest.mark.parametrize(
     "engine", [{}, {"engine": {"duckdb": {}}}], ids=["memory", "duckdb"]
 )

@@ -20,7 +20,6 @@ from sluice_components.project.metrics import RegressionMetric
 from sluice_components.project.source import Source
 from sluice_components.refit.stage import refit_plain
 from sluice_components.register.mlflow_run import build_tags
-from sluice_components.reviewed_rows import REVIEWED_BY
 from sluice_components.row_use import summarize_rows
 from sluice_components.table.file import TableFile
 from sluice_components.table.profile import profile_table
@@ -117,7 +116,7 @@ def test_the_final_fit_has_the_gap_the_reviewed_rows_and_the_earlier_choices(tmp
     clean.loc[3, "y"] = np.nan
     split = {"method": "temporal", "holdout": 0.2, "gap": "5d"}
     project = build_project(clean, "y", time="day", split=split, window={"start": "2024-01-02"})
-    reviewed = pd.DataFrame({"x": [50.0], "y": [50.0], REVIEWED_BY: ["ann"]})
+    reviewed = pd.DataFrame({"x": [50.0], "y": [50.0], "reviewed:by": ["ann"]})
     paths = {name: str(tmp_path / name) for name in ("clean", "train", "model", "rows")}
     write_frame(clean, paths["clean"])
     write_frame(pd.concat([clean[4:8], reviewed]), paths["train"])

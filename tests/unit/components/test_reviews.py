@@ -7,7 +7,6 @@ import pandas as pd
 import pytest
 from sluice_components.errors import SourceError
 from sluice_components.project.config import Reviewed
-from sluice_components.reviewed_rows import RECORDED, REVIEWED_BY
 from sluice_components.reviews.ledger import read_reviews, read_served_views
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
@@ -52,7 +51,7 @@ def add(inputs, label="yes", rows=ROWS, **plan):
 
 def test_a_row_has_its_inputs_label_and_reviewer():
     whole, report = add(INPUTS | {"plan": None, "other": 1})
-    expected = {"size": 50.5, "shop": 1, "since": ROWS["since"][0], "y": 1, REVIEWED_BY: "ann"}
+    expected = {"size": 50.5, "shop": 1, "since": ROWS["since"][0], "y": 1, "reviewed:by": "ann"}
     assert whole.iloc[80].dropna().to_dict() == expected
     assert (report.by, report.left_out, report.lacking) == ({"ann": 1}, {}, {"ill": 1})
 
@@ -136,7 +135,7 @@ def test_recorded_rows_are_added_except_for_the_newest_and_those_of_the_source(t
     whole, report = add_reviews(ROWS[:80], ROWS[80:], rows, plan)
     assert (sorted(whole["size"][80:]), report.by, report.latest) == (
         [24, 25, 26, 27],
-        {RECORDED: 4},
+        {"(recorded)": 4},
         7,
     )
     assert report.left_out == {"in the source": 1, "in the hold-out": 1, "shop: not recorded": 1}

@@ -8,7 +8,7 @@ from pydantic import TypeAdapter, ValidationError
 from sluice_components.project.spark import Spark, SparkSettings
 from sluice_components.spark.errors import SparkError
 from sluice_components.spark.session import SparkSession
-from sluice_components.spark.staging import STAGING, create_staging
+from sluice_components.spark.staging import create_staging
 from sluice_components.spark.worker import build_task
 
 SETTINGS = SparkSettings(address="sc://127.0.0.1:15002")
@@ -56,13 +56,13 @@ def test_a_worker_without_sluice_reports_its_python(monkeypatch, tmp_path):
 
 
 def test_a_missing_staging_folder_is_not_created(monkeypatch, tmp_path):
-    monkeypatch.setenv(STAGING, str(tmp_path / "not-mounted"))
+    monkeypatch.setenv("SLUICE_SPARK_STAGING", str(tmp_path / "not-mounted"))
     with pytest.raises(SparkError, match="not-mounted: cannot write to the staging folder"):
         create_staging(SETTINGS)
 
 
 def test_only_abandoned_sessions_are_deleted_from_staging(monkeypatch, tmp_path):
-    monkeypatch.setenv(STAGING, str(tmp_path))
+    monkeypatch.setenv("SLUICE_SPARK_STAGING", str(tmp_path))
     running, abandoned, foreign = create_staging(SETTINGS), create_staging(SETTINGS), tmp_path / "x"
     foreign.mkdir()
     for folder in (abandoned, foreign):

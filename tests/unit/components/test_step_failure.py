@@ -10,7 +10,7 @@ from sluice_components.errors import (
 )
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.retry import retry
-from sluice_components.step_failure import NOT_RETRIED, is_permanent, report_permanent_failure
+from sluice_components.step_failure import is_permanent, report_permanent_failure
 from sluice_kube.errors import ForbiddenError, UnavailableError
 
 MISSING = SourceError("a.csv: no such file", code="FileNotFound")
@@ -50,7 +50,7 @@ def test_kubeflow_gets_the_cause_as_the_termination_message(in_kubeflow, tmp_pat
     with pytest.raises(SystemExit) as ended, report_permanent_failure(tmp_path / "log"):
         raise MISSING
     assert ended.value.code == 1
-    assert (tmp_path / "log").read_text() == f"{NOT_RETRIED}: {MISSING}"
+    assert (tmp_path / "log").read_text() == f"Failed permanently: {MISSING}"
     assert str(MISSING) in capsys.readouterr().err
 
 
@@ -58,7 +58,7 @@ def test_a_long_message_keeps_its_start_within_the_kubelets_limit(in_kubeflow, t
     with pytest.raises(SystemExit), report_permanent_failure(tmp_path / "log"):
         raise SourceError("\N{ROCKET}" * 5000)
     assert (tmp_path / "log").stat().st_size <= 4096
-    assert (tmp_path / "log").read_text().startswith(NOT_RETRIED)
+    assert (tmp_path / "log").read_text().startswith("Failed permanently")
 
 
 def test_an_outage_writes_no_termination_message(in_kubeflow, tmp_path):
@@ -73,7 +73,7 @@ def test_a_step_in_a_plain_pod_logs_the_mark_and_keeps_its_error(monkeypatch, tm
     schema = [{"name": "a", "type": "float"}]
     with pytest.raises(SourceError):
         ingest_plain(str(tmp_path), {"path": "a.csv"}, [], schema, str(tmp_path / "raw"))
-    assert f"\n{NOT_RETRIED}: " in capsys.readouterr().err
+    assert "\nFailed permanently: " in capsys.readouterr().err
 
 
 def test_a_step_does_not_wait_for_rejected_credentials():

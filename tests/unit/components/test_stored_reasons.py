@@ -7,7 +7,7 @@ literals here, so that `make snapshots` cannot accept a change.
 
 import pandas as pd
 from sluice_components.dataset import read_frame, write_frame
-from sluice_components.project.config import REASONS, UNREADABLE, Reviewed
+from sluice_components.project.config import Reviewed
 from sluice_components.project.quality import Quality, TableRules
 from sluice_components.reviews.plan import ReviewPlan
 from sluice_components.reviews.stage import add_reviews
@@ -26,7 +26,7 @@ def test_quarantine_reasons_keep_their_stored_text(tmp_path):
     columns = {
         "size": [1.0, 1.0, -1.0, 11.0, None, None],
         "plan": ["a", "a", "c", "a", "a", "a"],
-        f"{UNREADABLE}size": [None] * 5 + ["big"],
+        "unreadable:size": [None] * 5 + ["big"],
     }
     write_frame(pd.DataFrame(columns), raw)
     rules = TableRules(quality=Quality(compare=["size < 5"], unique=[["size", "plan"]]))
@@ -44,7 +44,7 @@ def test_quarantine_reasons_keep_their_stored_text(tmp_path):
         "size: missing",
         "size: not of type float",
     }
-    assert list(read_frame(quarantine)[REASONS]) == [
+    assert list(read_frame(quarantine)["reasons"]) == [
         "size, plan: not unique (1.0, a)",
         "size: below 0 (-1.0); plan: not one of the categories (c)",
         "size: above 10 (11.0); size: not < 5 (11.0)",

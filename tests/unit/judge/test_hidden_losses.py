@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.rules_version import FIRST_RULES, SIXTH_RULES
 from sluice_core.tally import ModelObjective, Tally, TallyQuery
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
@@ -16,6 +15,8 @@ from sluice_judge.pairs.update import update_pairs
 from sluice_judge.table_verdict import compare_table
 from sluice_judge.tables import PairTable
 
+FIRST_RULES = 1
+SIXTH_RULES = 6
 DAYS = np.arange(80).repeat(200)
 AMOUNT = ModelObjective(goal="amount", loss="squared", error_cap=2.5)
 QUERY = TallyQuery(is_numeric=True, error_cap=2.5)

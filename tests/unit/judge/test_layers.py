@@ -7,7 +7,7 @@ import pytest
 from sluice_core.types import CategoryCounts, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
-from sluice_judge.multi_test import PLACES, REST
+from sluice_judge.multi_test import PLACES
 from sluice_judge.update import problem_of, update
 from sluice_judge.verdict import estimate_effect, explain
 from support.rollout.gate_windows import arms, bins, edges, table
@@ -29,7 +29,7 @@ def seen(test, *windows, times=1):
 
 def test_the_first_window_names_the_classes_and_proves_nothing():
     first = seen(SHIFT, table("ab", (900, 100), (10, 90)))
-    assert (first.table.names, first.e_harm, first.e_safe) == ((REST, "a", "b"), 1.0, 1.0)
+    assert (first.table.names, first.e_harm, first.e_safe) == (("(rest)", "a", "b"), 1.0, 1.0)
 
 
 def test_a_class_that_is_predicted_much_more_often_is_harm_and_is_named():
@@ -75,7 +75,7 @@ def test_classes_beyond_the_limit_are_counted_as_the_rest():
 def test_a_late_class_starts_without_wealth_and_does_not_affect_the_others():
     early = seen(SHIFT, table("ab", (700, 300), (60, 40)), times=5)
     late = update(SHIFT, early, table("abz", (0, 0, 9), (0, 0, 1)))
-    assert (early.table.names, late.table.names[-1]) == ((REST, "a", "b"), "z")
+    assert (early.table.names, late.table.names[-1]) == (("(rest)", "a", "b"), "z")
     assert late.layers[1:3] == early.layers[1:3]
     again = update(SHIFT, late, table("abz", (0, 0, 0), (0, 0, 1)))
     assert len(again.layers) == 4

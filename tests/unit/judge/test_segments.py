@@ -25,14 +25,7 @@ from sluice_judge.segment_findings import (
     list_findings,
     list_unjudged_columns,
 )
-from sluice_judge.segments import (
-    ABSENT,
-    MAX_SEGMENTS,
-    MISSING,
-    OTHER,
-    get_overall_test,
-    get_segment_alpha,
-)
+from sluice_judge.segments import MAX_SEGMENTS, get_overall_test, get_segment_alpha
 from sluice_judge.update import reset_safety, update
 from sluice_judge.verdict import explain
 from sluice_operator.rollout.quality import assess_quality
@@ -139,7 +132,7 @@ def test_split_traffic_is_not_compared_with_the_labels_of_an_earlier_shadow():
 
 
 def test_requests_without_the_column_do_not_reduce_segment_shares():
-    evidence = judge(pairs(ABSENT, 30_000), GOOD, pairs("b", 0, waiting=400))
+    evidence = judge(pairs("(absent)", 30_000), GOOD, pairs("b", 0, waiting=400))
     assert evidence.verdict is Verdict.INCONCLUSIVE
     assert list_findings(PAIRED, evidence)[0].share == 0.1
 
@@ -168,9 +161,9 @@ def test_each_analysis_step_proves_the_segments_again():
     ("code", "window"),
     [
         ("ColumnNotRecorded", paired_window(pairs("a", 20), untagged=4000)),
-        ("ColumnNotSent", paired_window(pairs(ABSENT, 4000))),
-        ("ColumnNotSent", paired_window(pairs(MISSING, 4000), pairs("a", 3))),
-        ("TooManyValues", paired_window(pairs(OTHER, 4000), pairs("a", 3))),
+        ("ColumnNotSent", paired_window(pairs("(absent)", 4000))),
+        ("ColumnNotSent", paired_window(pairs("(missing)", 4000), pairs("a", 3))),
+        ("TooManyValues", paired_window(pairs("(other)", 4000), pairs("a", 3))),
     ],
 )
 def test_a_column_that_cannot_be_judged_blocks_only_if_the_gate_names_it(code, window):
@@ -182,8 +175,8 @@ def test_a_column_that_cannot_be_judged_blocks_only_if_the_gate_names_it(code, w
 
 
 def test_a_mostly_empty_column_is_judged_if_one_value_is_common_enough():
-    evidence = judge(pairs(MISSING, 3800), pairs("b", 200))
-    assert list_verdicts(evidence) == {MISSING: "Safe", "b": "Safe"}
+    evidence = judge(pairs("(missing)", 3800), pairs("b", 200))
+    assert list_verdicts(evidence) == {"(missing)": "Safe", "b": "Safe"}
 
 
 def test_the_alphas_of_all_tests_add_up_to_the_gate_alpha():

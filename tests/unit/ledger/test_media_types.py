@@ -2,8 +2,9 @@
 
 import pytest
 from sluice_ledger.server.errors import HttpError
-from sluice_ledger.server.request_body import LABEL_TYPE, RECORD_TYPES, parse_body, parse_event
+from sluice_ledger.server.request_body import RECORD_TYPES, parse_body, parse_event
 
+LABEL_TYPE = "dev.sluice.label.v1"
 EVENT = {"specversion": "1.0", "type": LABEL_TYPE, "source": "shop", "id": "1", "data": {"a": 1}}
 
 

@@ -1,15 +1,18 @@
 """A lapsed approval and an emergency override open incidents."""
 
+from datetime import timedelta
+
 import pytest
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.api.trainingrun import TrainingRunStatus
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.sqlite.store import SqliteLedger
-from sluice_monitor.retraining.runs import NOT_ROLLED_OUT, PICKUP_LIMIT, find_verdict
+from sluice_monitor.retraining.runs import find_verdict
 from sluice_operator.local_mode.home import Home
 from support.monitor.monitored_model import NAME, MonitoredModel
 from support.rollout.specs import NOW
 
+PICKUP_LIMIT = timedelta(minutes=15)
 OVERRIDE = {"name": "urgent", "by": "owner@example.com", "reason": "outage"}
 
 
@@ -110,7 +113,7 @@ def test_a_dismissed_override_opens_no_incident_when_its_model_is_promoted(model
 
 
 @pytest.mark.parametrize(
-    ("unmet", "verdict"), [("TwoPeople", None), ("NoRejection", (NOT_ROLLED_OUT, "why"))]
+    ("unmet", "verdict"), [("TwoPeople", None), ("NoRejection", ("NotRolledOut", "why"))]
 )
 def test_a_retrained_model_has_no_verdict_while_it_waits_for_approval(unmet, verdict):
     run = TrainingRunStatus(model="models:/churn/2", finished_at=NOW)

@@ -11,7 +11,10 @@ from sluice_monitor.silence import Pauses
 from sluice_monitor.windows import MAX_WINDOWS, Windows
 from sluice_package.bins import CategoryBins, NumberBins
 from sluice_package.sketch import CategorySketch, NumberSketch
-from sluice_package.variation import DAY, HOUR, Timeline
+from sluice_package.variation import Timeline
+
+DAY = 86_400.0
+HOUR = 3600.0
 
 
 @pytest.fixture

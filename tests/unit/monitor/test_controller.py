@@ -5,7 +5,6 @@ from datetime import timedelta
 import numpy as np
 import pytest
 from sluice_core.api.incident import TimelineEntry
-from sluice_core.controller.metadata import RESTORING_ANNOTATION
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, MODEL_MONITOR
 from sluice_ledger.monitoring import DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -13,13 +12,13 @@ from sluice_monitor.assessment import Assessment
 from sluice_monitor.controller import ControllerSettings, MonitorController
 from sluice_monitor.deployment import Deployment
 from sluice_monitor.incident import Observation, advance
-from sluice_monitor.incident_log import KEPT_INCIDENTS
 from sluice_operator.local_mode.home import Home
 from sluice_package.summary import summarize
 from support.kube.memory_api_server import MemoryApiServer
 from support.messages import assert_message
 from support.monitor.monitored_model import NAME, MonitoredModel, draw_customers
 
+KEPT_INCIDENTS = 20
 DECIMAL = r"\d+\.\d+"
 
 
@@ -303,7 +302,7 @@ def test_deleted_objects_are_recreated_and_a_deleted_deployment_is_forgotten(mod
 
 
 def test_a_deployment_is_monitored_only_once_its_restore_is_done(model):
-    for annotations, watched in (({RESTORING_ANNOTATION: "nightly"}, 0), ({}, 1)):
+    for annotations, watched in (({"sluice.dev/restoring": "nightly"}, 0), ({}, 1)):
         body = model.api.get(MODEL_DEPLOYMENT, "default", NAME)
         metadata = body["metadata"] | {"annotations": annotations}
         model.api.replace(MODEL_DEPLOYMENT, {**body, "metadata": metadata})

@@ -4,14 +4,14 @@ import numpy as np
 import pytest
 from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker, check_batch
-from sluice_package.reference import CONFIDENCE
 from sluice_package.schema import Column, Schema
 from sluice_package.summary import summarize
-from sluice_package.variation import HOUR
 from support.messages import assert_message
 from support.monitor import labelled_traffic
 from support.monitor.labelled_traffic import draw_classes, draw_numbers
 from support.monitor.monitored_model import build_reference, draw_customers
+
+HOUR = 3600.0
 
 
 def watch_evening(age_swing):
@@ -93,7 +93,7 @@ def test_no_confidence_is_shown_above_one(highest, rows):
     checker, ones = DriftChecker(reference, Monitor()), np.ones(500)
     summary = summarize(reference, {}, ones.astype(int), ones, (HOUR, 2 * HOUR))
     answers = checker.report(checker.update(checker.start(), summary)).answers
-    (column,) = (one for one in answers if one.name == CONFIDENCE)
+    (column,) = (one for one in answers if one.name == "confidence")
     name = column.bins[np.argmax(column.observed)]
     assert name != "above 1"
     assert float(name.split()[-1]) <= 1

@@ -17,13 +17,15 @@ from sluice_package.event_times import find_event_period, measure_event_times
 from sluice_package.schema import Column, Schema
 from sluice_package.sketch import NumberSketch
 from sluice_package.summary import Summary, summarize
-from sluice_package.variation import DAY, HOUR, Timeline, Variation
+from sluice_package.variation import Timeline, Variation
 from support.ledger.rows import answered, truth
 from support.models.batches import run_batch, seal_project
 from support.models.packages import LOAN_CONTRACT, loans
 from support.monitor.labelled_traffic import START, build_reference
 from support.monitor.monitored_model import MonitoredModel
 
+DAY = 86_400.0
+HOUR = 3600.0
 PAST = START - 1000 * DAY
 ROWS_PER_DAY = 24
 

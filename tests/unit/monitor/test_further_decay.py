@@ -6,7 +6,6 @@ import pytest
 from sluice_core.api.modelmonitor import Signal
 from sluice_monitor.assessment import Assessment
 from sluice_monitor.deployment import Deployment
-from sluice_monitor.earlier import EARLIER_CAUSE
 from sluice_monitor.finding import Finding
 from sluice_monitor.incident import Observation
 from sluice_monitor.incident_log import IncidentLog
@@ -43,7 +42,7 @@ def list_calls(days):
     [
         ({0: FIRST, 5: {"accuracy": 1.1}}, (5, "Decay")),
         ({day: {"accuracy": 0.5 + 0.08 * day} for day in range(12)}, (9, "Decay")),
-        ({0: {EARLIER_CAUSE: 0.5}, 3: FIRST}, (3, "Decay")),
+        ({0: {"earlier revision": 0.5}, 3: FIRST}, (3, "Decay")),
         ({0: {"region=north": 2}, 9: {"region=north": 2, **FIRST}}, (9, "Decay")),
         ({0: FIRST, 9: {"labels": 0.3, **FIRST}}, (9, "LabelShift")),
         ({0: {"age": 0.3, **FIRST}, 2: {"age": 0.3}, 11: {"age": 0.3, **FIRST}}, (11, "Decay")),

@@ -5,8 +5,10 @@ import pytest
 from sluice_core.api.monitor import Monitor
 from sluice_monitor.drift import DriftChecker
 from sluice_package.summary import summarize
-from sluice_package.variation import DAY, Timeline, Variation
+from sluice_package.variation import Timeline, Variation
 from support.monitor.monitored_model import build_reference, draw_customers
+
+DAY = 86_400.0
 
 
 def find_second_alarm(weekly, change):

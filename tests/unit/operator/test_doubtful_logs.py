@@ -5,7 +5,6 @@ import numpy as np
 import pandas as pd
 import pytest
 import sluice
-from sluice.services.installation.home import TOKEN_FILE
 from sluice_cli.commands.ledger import app
 from sluice_client import LogStats
 from sluice_client.log_records import RECORD_ROWS
@@ -16,6 +15,7 @@ from support.log_only import SPLIT, open_site
 from support.messages import raises
 from typer.testing import CliRunner
 
+TOKEN_FILE = "tokens/sluice-ledger/label-token"
 pytestmark = pytest.mark.slow
 
 

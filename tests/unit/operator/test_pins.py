@@ -15,7 +15,6 @@ from sluice_kube.resources import (
     SELDON_SERVER,
 )
 from sluice_operator.backend.seldon.retry import get_parameter
-from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from sluice_operator.backend.seldon.version import V1
 from sluice_operator.registry.sync import RegistrySync
 from sluice_operator.rollout.status import Status
@@ -23,6 +22,7 @@ from support.kube.workloads import WorkloadWorld
 from support.local.simulated import NAME, revision_name, wanted
 from support.seldon.world import NAMESPACE, ONE, TWO, SeldonWorld, only
 
+KEEPS_ROUTES = "StatefulSetOrDeploymentReady"
 FIRST, SECOND = (f"sha256:{one * 64}" for one in "ab")
 ALONE = DesiredTraffic(stable=ONE, epoch=1)
 PINNED = replace(ALONE, pins={ONE.name: FIRST})

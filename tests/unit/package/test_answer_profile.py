@@ -2,15 +2,16 @@ import json
 
 import numpy as np
 import pytest
-from sluice_package.digest import MANIFEST, canonical_json, sha256_of_file
+from sluice_package.digest import canonical_json, sha256_of_file
 from sluice_package.errors import ProfileError
-from sluice_package.layout import PROFILE
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.profile import AnswerProfile, Profile
 from support.messages import raises
 from support.models.packages import loan_package, loan_profile
 
+MANIFEST = "manifest.json"
+PROFILE = "sluice/profile.json"
 SURE, UNSURE = np.array([0.9, 0.8, 1.0]), np.array([0.5, 0.6])
 
 

@@ -1,4 +1,7 @@
-from sluice_package.sketch import MAX_CATEGORIES, OVERFLOW_GROUPS, CategorySketch
+from sluice_package.sketch import CategorySketch
+
+MAX_CATEGORIES = 4096
+OVERFLOW_GROUPS = 256
 
 
 def test_up_to_the_limit_every_category_is_exact():

@@ -10,9 +10,10 @@ from sluice_core.api.monitor import Review
 from sluice_package.contract import Contract
 from sluice_package.profile import AnswerProfile, profile_frame
 from sluice_package.reference import Reference
-from sluice_package.review_policy import REASONS, ReviewPolicy, ReviewSelector
+from sluice_package.review_policy import ReviewPolicy, ReviewSelector
 from sluice_package.schema import Column, Schema
 
+REASONS = ("random", "unsure", "unusual")
 ROWS = 1000
 COLUMNS = (
     Column(name="age", type="integer", nullable=True),

@@ -1,11 +1,11 @@
 """What a package records about feature views, and the fields that clients send."""
 
 from sluice_package.contract import Contract
-from sluice_package.layout import MODEL, VIEWS
 from sluice_package.manifest import manifest_of
 from sluice_package.schema import Column, Schema
 from sluice_package.views import PackagedView, PackagedViews, build_request_contract
 
+VIEWS = "sluice/views.json"
 AMOUNT = Column(name="amount", type="float", minimum=0)
 SHOP = Column(name="shop", type="string", categories=("north", "south"), personal=True)
 SPENT = Column(name="spent", type="float")
@@ -28,5 +28,5 @@ def test_a_key_that_is_an_input_keeps_its_place_and_its_rules():
 
 
 def test_only_a_package_with_views_has_the_format_that_older_servers_refuse():
-    files = {MODEL: "0" * 64}
+    files = {"MLmodel": "0" * 64}
     assert (manifest_of(files).format, manifest_of(files | {VIEWS: "0" * 64}).format) == (1, 2)

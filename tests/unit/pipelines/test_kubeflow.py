@@ -14,7 +14,7 @@ from sluice_pipelines.errors import (
     KubeflowVersionError,
     RunFailedError,
 )
-from sluice_pipelines.kubeflow.client import TOKEN, TOKEN_FILE, Kubeflow
+from sluice_pipelines.kubeflow.client import Kubeflow
 from sluice_pipelines.kubeflow.cron import find_next_time, to_kubeflow_cron
 from sluice_pipelines.kubeflow.run_status import PollSettings, wait_for_run
 from sluice_pipelines.progress import StepState
@@ -22,6 +22,7 @@ from support.kube.endpoint import endpoint
 from support.kubeflow.double import KubeflowDouble, kubeflow_double
 from support.messages import assert_message, raises
 
+TOKEN = "SLUICE_KFP_TOKEN"
 DIGEST = r"\b[0-9a-f]{12}\b"
 TEXT = "pipelineInfo: {name: train-tumours}\nroot: {}\nschemaVersion: 2.1.0\n"
 
@@ -273,15 +274,15 @@ def test_the_start_of_an_outage_is_reported_once(double, kubeflow) -> None:
 def test_a_token_can_be_read_from_a_file_and_renewed_there(double, monkeypatch, tmp_path) -> None:
     double.token = "let-me-in"
     (tmp_path / "token").write_text("let-me-in\n")
-    monkeypatch.setenv(TOKEN_FILE, str(tmp_path / "token"))
+    monkeypatch.setenv("SLUICE_KFP_TOKEN_FILE", str(tmp_path / "token"))
     kubeflow = Kubeflow(double.url)
     assert kubeflow.schedules("train-tumours") == ()
     double.token = "renewed"
-    with raises(KubeflowAccessError, "AuthenticationFailed", TOKEN_FILE):
+    with raises(KubeflowAccessError, "AuthenticationFailed", "SLUICE_KFP_TOKEN_FILE"):
         kubeflow.schedules("train-tumours")
     (tmp_path / "token").write_text("renewed")
     assert kubeflow.schedules("train-tumours") == ()
-    monkeypatch.setenv(TOKEN_FILE, str(tmp_path / "gone"))
+    monkeypatch.setenv("SLUICE_KFP_TOKEN_FILE", str(tmp_path / "gone"))
     with raises(KubeflowAccessError, "UnreadableToken", tmp_path / "gone"):
         Kubeflow(double.url)
 

@@ -4,7 +4,7 @@ from threading import Barrier, Event
 
 import pytest
 from sluice_pipelines.errors import PipelineFailedError, StepFailure
-from sluice_pipelines.graph import RETURNED, Graph, TaskList
+from sluice_pipelines.graph import Graph, TaskList
 from sluice_pipelines.orchestrator import run_graph
 from sluice_pipelines.progress import StepState
 from sluice_pipelines.workspace import Workspace
@@ -33,7 +33,7 @@ class Scripted:
 
     def run(self, task, _call, show):
         show(f"words of {task.name}")
-        result = self.script(task.name) or {RETURNED: task.name}
+        result = self.script(task.name) or {"Output": task.name}
         self.ended.append(task.name)
         return result
 

@@ -1,7 +1,6 @@
 """With `--pods`, a step is retried only if that can help."""
 
 import pytest
-from sluice_components.step_failure import NOT_RETRIED
 from sluice_pipelines.errors import PipelineFailedError
 from sluice_pipelines.graph import Graph, TaskList
 from sluice_pipelines.orchestrator import run_graph
@@ -28,9 +27,9 @@ def test_the_pause_doubles_with_each_retry():
 @pytest.mark.parametrize(
     ("lines", "attempts"),
     [
-        ([f"{NOT_RETRIED}: no such file"], 1),
-        (["timeout", f"{NOT_RETRIED}: no such file"], 2),
-        (["timeout", "timeout", f"a cell contains {NOT_RETRIED}: x"], 3),
+        (["Failed permanently: no such file"], 1),
+        (["timeout", "Failed permanently: no such file"], 2),
+        (["timeout", "timeout", "a cell contains Failed permanently: x"], 3),
     ],
 )
 def test_a_permanent_failure_ends_the_attempts(tmp_path, lines, attempts):

@@ -2,7 +2,6 @@
 
 import pytest
 import yaml
-from sluice_components.step_failure import NOT_RETRIED
 from sluice_pipelines.manifest import compile_pipeline
 from sluice_pipelines.settings import STEPS, ClusterSettings, StepSettings
 from sluice_pipelines.train import ClusterTarget
@@ -47,7 +46,7 @@ def test_a_program_that_fails_late_is_started_as_often_as_its_step_specifies(spe
 
 
 def test_a_permanent_failure_is_not_retried(spec) -> None:
-    message = f"main: Error (exit code 1): {NOT_RETRIED}: s3://raw/a.csv: no such file"
+    message = "main: Error (exit code 1): Failed permanently: s3://raw/a.csv: no such file"
     assert attempts(policy_of(spec, "ingest"), OURS, 5, exit_code=1, message=message) == 1
 
 

@@ -5,7 +5,10 @@ from sluice.services.installation.local.apply import apply_documents
 from sluice.services.messages.notices import Listener, listen
 from sluice_components.project.template import commented_template
 from sluice_core.api.load import Documents
-from sluice_core.api.v1alpha1 import API_VERSION, KIND, ModelDeployment
+from sluice_core.api.v1alpha1 import ModelDeployment
+
+API_VERSION = "sluice.dev/v1alpha1"
+KIND = "ModelDeployment"
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,10 @@ import json
 
 import pytest
 from sluice.services.backtest.worker import carry_out
-from sluice_monitor.retraining.launcher import REQUEST_VARIABLE, Request, parse_report
+from sluice_monitor.retraining.launcher import Request, parse_report
 from sluice_monitor.retraining.worker import main
+
+REQUEST_VARIABLE = "SLUICE_RETRAINING_REQUEST"
 
 
 @pytest.mark.parametrize(

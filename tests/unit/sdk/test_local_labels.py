@@ -5,15 +5,16 @@ from contextlib import ExitStack, closing
 
 import httpx
 import pytest
-from sluice.services.server.labels import TOKEN_FILE, run_label_server
+from sluice.services.server.labels import run_label_server
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_ledger.api_types import CLOUD_EVENT
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.records import Label
-from sluice_ledger.server.request_body import BODY_BYTES
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from support.messages import assert_message
 
+BODY_BYTES = 8 * 2**20
+CLOUD_EVENT = "application/cloudevents+json"
+TOKEN_FILE = "tokens/sluice-ledger/label-token"
 LABEL = {"request_id": "order-1", "label": "yes", "at": 1767225600}
 LABELS = {"records": [LABEL]}
 
@@ -38,7 +39,7 @@ def start(home):
 
 
 def deploy(home, **spec):
-    metadata = {"name": "churn", "namespace": NAMESPACE}
+    metadata = {"name": "churn", "namespace": "default"}
     home.objects.put(MODEL_DEPLOYMENT, {"metadata": metadata, "spec": spec})
 
 
@@ -126,5 +127,5 @@ def test_a_protected_or_unreadable_deployment_requires_the_token(start, home):
     assert http.post("/v1/labels", json=LABELS).status_code == 200
     deploy(home, access={"anonymous": True})
     assert_message(http.post("/v1/labels", json=LABELS).json()["error"], "spec.access")
-    home.objects.path(MODEL_DEPLOYMENT, (NAMESPACE, "churn")).write_text("{")
+    home.objects.path(MODEL_DEPLOYMENT, ("default", "churn")).write_text("{")
     assert http.post("/v1/labels", json=LABELS).status_code == 401

@@ -18,7 +18,7 @@ from sluice.services.installation.target import Target
 from sluice.services.messages import notices
 from sluice.services.policy.plan_model import read_model
 from sluice.services.rollouts import waiting as rollout_wait
-from sluice_components.registry import DIGEST_TAG, connect
+from sluice_components.registry import connect
 from sluice_core.api.load import load
 from sluice_core.phase import Phase
 from sluice_core.types import Difference, ModelComparison
@@ -402,7 +402,7 @@ def registered(tmp_path_factory):
     digest, registry = trip_package(folder), connect(tracking_uri(workspace))
     registry.create_registered_model(NAME)
     for _ in range(2):
-        registry.create_model_version(NAME, str(folder / "package"), tags={DIGEST_TAG: digest})
+        registry.create_model_version(NAME, str(folder / "package"), tags={"sluice.digest": digest})
     registry.set_registered_model_alias(NAME, "challenger", "1")
     return workspace, digest
 

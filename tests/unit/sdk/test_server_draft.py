@@ -13,7 +13,7 @@ from sluice.services.own_server import probe
 from sluice.services.own_server.draft import redraft_model
 from sluice.services.own_server.probe import read_secret
 from sluice_core.api.load import load
-from sluice_package.extraction import FORM_TYPE, Expression, PredictionReader, count_rows
+from sluice_package.extraction import Expression, PredictionReader, count_rows
 from sluice_package.package import ModelPackage
 from sluice_package.reference import Reference
 from sluice_package.segments import read_segments
@@ -21,6 +21,7 @@ from sluice_serving.errors import SettingsError
 from sluice_serving.relay.upstream import read_credentials
 from support.serving.relay import ScriptedServer, respond
 
+FORM_TYPE = "application/x-www-form-urlencoded"
 URL, ROW = "http://old.invalid/v1/models/m:predict", {"age": 30, "town": "a"}
 BINARY = {"classes": [0, 1], "objective": "classify"}
 AMOUNT, THREE = {"objective": "amount"}, {"classes": "a,b,c"}

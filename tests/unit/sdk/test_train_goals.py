@@ -31,7 +31,6 @@ from sluice.services.policy.default_policy import build_quality_gate
 from sluice_components.quantile import find_loss, find_quantile
 from sluice_monitor.performance.scores import LOSS, score_answers
 from sluice_package.holdout import read_holdout_performance
-from sluice_package.layout import OBJECTIVE
 from sluice_package.objective import Objective, infer_quantile, read_objective
 from sluice_package.package import ModelPackage
 
@@ -122,7 +121,7 @@ def test_quantile_is_inferred_from_saved_boosters():
 def test_lineage_shows_the_quantile_of_an_earlier_package():
     estimator = {"class": "a.B", "parameters": json.dumps({"loss": "quantile", "quantile": 0.9})}
     package = SimpleNamespace(
-        manifest=SimpleNamespace(files=[OBJECTIVE]),
+        manifest=SimpleNamespace(files=["sluice/objective.json"]),
         parse=lambda *_: Objective(goal="amount", loss="absolute", has_total=True),
         lineage={"parameters": {"values": {"estimator": estimator}}},
     )

@@ -3,7 +3,7 @@
 import asyncio
 
 import pytest
-from sluice_serving.middleware import GATEWAY_ONLY, handle_request
+from sluice_serving.middleware import handle_request
 
 INFER, UNLOAD = "/v2/models/loans/infer", "/v2/repository/models/loans/unload"
 BODY = b'{"inputs": [{"name": "x", "shape": [1], "datatype": "FP64", "data": [0.5]}]}'
@@ -47,5 +47,5 @@ def post(path, headers):
 def test_a_request_status_only_if_its_sender_needs_it(
     monkeypatch, gateway_only, path, headers, status
 ):
-    monkeypatch.setenv(GATEWAY_ONLY, gateway_only)
+    monkeypatch.setenv("SLUICE_GATEWAY_ONLY", gateway_only)
     assert post(path, headers) == status

@@ -4,8 +4,6 @@ import json
 from pathlib import Path
 
 import pytest
-from sluice_package.digest import MANIFEST
-from sluice_package.layout import CONTRACT
 from sluice_package.manifest import read_manifest
 from sluice_serving.download import (
     DownloadError,
@@ -17,8 +15,9 @@ from sluice_serving.download import (
 from support.local.world import region_package
 from support.servers.object_store import KEY, SECRET, object_store
 
+CONTRACT = "sluice/schema.json"
 pytestmark = pytest.mark.integration
-FILES = {MANIFEST: b"{}", "code/ü b+c.py": b"x", "empty": b""}
+FILES = {"manifest.json": b"{}", "code/ü b+c.py": b"x", "empty": b""}
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +49,7 @@ def test_a_secret_for_seldon_works_too(store, tmp_path):
     parameters = {"access_key_id": KEY, "secret_access_key": SECRET, "endpoint": store.endpoint}
     remote = json.dumps({"type": "s3", "name": "s3", "parameters": parameters})
     download_package("s3://models/churn/1", tmp_path / "package", mount(tmp_path, {"s3": remote}))
-    assert (tmp_path / "package" / MANIFEST).exists()
+    assert (tmp_path / "package" / "manifest.json").exists()
 
 
 @pytest.mark.parametrize(
@@ -117,7 +116,7 @@ def test_after_a_reboot_the_package_is_not_downloaded_again(tmp_path):
     main()
     (tmp_path / "keys" / "AWS_SECRET_ACCESS_KEY").write_text("revoked")
     main()
-    assert (tmp_path / "package" / MANIFEST).exists()
+    assert (tmp_path / "package" / "manifest.json").exists()
 
 
 def test_a_missing_secret_is_named(tmp_path):

@@ -11,10 +11,11 @@ from sluice_ledger.dropped import MAX_SOURCES, Drop, DropCounter, read_drops, re
 from sluice_ledger.records import Target
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.predictor import Predictions
-from sluice_serving.recorder import OUTAGE_ROWS, AnsweredRequest, PredictionRecorder
+from sluice_serving.recorder import AnsweredRequest, PredictionRecorder
 from sluice_serving.settings import RuntimeSettings
 from support.eventually import eventually
 
+OUTAGE_ROWS = 50_000
 KILLED = """
 import runpy, sys, time
 from pathlib import Path

@@ -10,7 +10,7 @@ from sluice_package.bins import MAX_SORTED_VALUES
 from sluice_package.contract import Contract
 from sluice_package.profile import profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
-from sluice_serving.input_histogram import MAX_BINS, MAX_FIELDS, MISSING, OTHER, InputHistogram
+from sluice_serving.input_histogram import MAX_BINS, MAX_FIELDS, InputHistogram
 from sluice_serving.metrics import register_histogram
 from sluice_serving.settings import RuntimeSettings
 
@@ -61,14 +61,14 @@ def test_rare_and_new_categories_count_as_other():
     bins = bins_for(frame, c=ColumnType.STRING)
     bins.add({"c": np.array(["c19", "c00", "never", np.nan, "c19"], dtype=object)})
     found = counted(bins, "c")
-    assert (found["c19"], found[OTHER], found[MISSING], len(found)) == (2, 2, 1, MAX_BINS)
+    assert (found["c19"], found["other"], found["missing"], len(found)) == (2, 2, 1, MAX_BINS)
 
 
 def test_booleans_are_counted_with_and_without_missing_values():
     bins = bins_for(pd.DataFrame({"b": [True, False, True]}), b=ColumnType.BOOLEAN)
     bins.add({"b": np.array([True, False])})
     bins.add({"b": np.array([1.0, np.nan])})
-    assert counted(bins, "b") == {"true": 2, "false": 1, OTHER: 0, MISSING: 1}
+    assert counted(bins, "b") == {"true": 2, "false": 1, "other": 0, "missing": 1}
 
 
 def test_only_the_first_fields_are_counted_and_times_are_not():
@@ -111,4 +111,4 @@ def test_large_and_small_batches_use_the_same_bins():
         in_parts.add({"x": chunk})
         in_parts.counts()
     assert at_once.counts() == in_parts.counts()
-    assert counted(at_once, "x")[MISSING] == len(values[::7])
+    assert counted(at_once, "x")["missing"] == len(values[::7])

@@ -13,7 +13,6 @@ from sluice_ledger.recorded_inputs import BLOCK_BYTES, UNFIT_ROW, is_sampled, it
 from sluice_ledger.sqlite import store
 from sluice_package.atomic_write import write_atomically
 from sluice_package.example_requests import build_example_inputs
-from sluice_package.layout import SEGMENTS
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import Predictions
 from sluice_package.segments import SegmentColumn, Segments
@@ -29,6 +28,7 @@ from support.models.packages import loan_model, seal_loans, write_model
 from support.models.view_packages import DEBTS, HOUR, debt_package
 from support.serving.messages import to_request
 
+SEGMENTS = "sluice/segments.json"
 SETTINGS = RuntimeSettings(deployment="loans", revision="v1")
 
 

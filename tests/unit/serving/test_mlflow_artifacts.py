@@ -7,10 +7,10 @@ import pytest
 from sluice_core.types import Revision
 from sluice_operator.backend.interface import StorageUnknownError
 from sluice_operator.backend.model_uri import ModelUriResolver
-from sluice_package.digest import MANIFEST
 from sluice_serving.download import DownloadError, download_package
 from support.models.mlflow_app import mlflow_in_process
 
+MANIFEST = "manifest.json"
 pytestmark = pytest.mark.slow
 FILES = {MANIFEST: b"{}", "code/team/ü b+c.py": b"x", "empty": b"", "model.pkl.gz": b"12345678"}
 SOURCE = "mlflow-artifacts:/0/models/m-1/artifacts"

@@ -22,7 +22,7 @@ from sluice_serving.errors import RejectedRequestError
 from sluice_serving.model_service import ModelService
 from sluice_serving.record_batch import BatchScorer, RecordBatch, build_document
 from sluice_serving.request_body import parse_body
-from sluice_serving.request_id import MIRROR_HEADER, identify_request
+from sluice_serving.request_id import identify_request
 from sluice_serving.request_parser import RequestParser
 from sluice_serving.segment_tagger import SegmentTagger
 from sluice_serving.settings import RuntimeSettings
@@ -150,7 +150,7 @@ def test_weights_of_mirrored_requests_reach_the_gate(tmp_path):
     write_weight(tmp_path / "model", "amount")
     seal_project(tmp_path)
     url, rows = sqlite_url(tmp_path / "ledger.db"), loans(3).assign(amount=[104.0, 2000.0, 31.0])
-    for revision, headers in (("old", {}), ("new", {MIRROR_HEADER: "1"})):
+    for revision, headers in (("old", {}), ("new", {"x-sluice-mirror": "1"})):
         settings = RuntimeSettings(
             deployment="loans", revision=revision, ledger=url, spool=str(tmp_path / revision)
         )

@@ -14,7 +14,6 @@ from prometheus_client import REGISTRY
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.contract import Contract
-from sluice_package.layout import VARIATION
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import Predictions
 from sluice_package.profile import profile_frame
@@ -269,7 +268,7 @@ def test_inputs_are_kept_only_under_a_policy_and_at_a_bounded_rate(world):
 def test_an_unusual_package_is_served_and_its_rows_are_counted(world, caplog):
     amount_package(world.package)
     contract = ModelPackage.open(world.package).contract
-    (world.package / VARIATION).write_text("[]")
+    (world.package / "sluice/variation.json").write_text("[]")
     seal_loans(world.package, contract)
     with world.serve() as service:
         ask(service, one_loan())

@@ -19,7 +19,7 @@ from sluice_streams.scoring.batch import (
     Reply,
     Results,
 )
-from sluice_streams.scoring.messages import LEDGER_HEADER, MAX_QUOTED_BYTES, Outgoing, list_entries
+from sluice_streams.scoring.messages import Outgoing, list_entries
 from sluice_streams.scoring.metrics import EDGES_MS
 from sluice_streams.scoring.recorder import read_predictions
 from sluice_streams.scoring.records import Record, RecordParser
@@ -34,6 +34,7 @@ from sluice_topics.formats import Decoder
 from support.streams.home import CANDIDATE, STABLE, build_object
 from typing_extensions import override
 
+MAX_QUOTED_BYTES = 64 * 1024
 STREAM = {
     "brokers": "kafka://broker.invalid:9092",
     "input": "in",
@@ -306,7 +307,7 @@ def test_ledger_receives_only_this_deployments_results() -> None:
     rig.process([{"x": 3, "user": "ann"}])
     entry = rig.topics["out"][0].entry or b""
     foreign = [entry.replace(b"default/", b"other/"), b"{", b"{}", b'["default/loans"]', None]
-    messages = [to_message({}, headers=[(LEDGER_HEADER, one)]) for one in (entry, *foreign)]
+    messages = [to_message({}, headers=[("sluice-ledger", one)]) for one in (entry, *foreign)]
 
     (one,) = read_predictions([*messages, to_message({})], rig.context)
 
@@ -317,7 +318,7 @@ def test_ledger_receives_only_this_deployments_results() -> None:
 def test_ledger_receives_the_subject_of_a_record_apart_from_its_user() -> None:
     rig = Rig({"userField": "user", "subjectField": "applicant"})
     rig.process([{"x": 3, "user": "clerk", "applicant": 7}, {"x": 4}])
-    messages = [to_message({}, headers=[(LEDGER_HEADER, one.entry)]) for one in rig.topics["out"]]
+    messages = [to_message({}, headers=[("sluice-ledger", one.entry)]) for one in rig.topics["out"]]
 
     found = [(one.subject, one.row_subject) for one in read_predictions(messages, rig.context)]
 

@@ -7,10 +7,11 @@ from decimal import Decimal
 import pytest
 from confluent_kafka import Message
 from sluice_streams.reader import read_fields
-from sluice_topics.changes import UNCHANGED, detect_format, read_change
+from sluice_topics.changes import detect_format, read_change
 from sluice_topics.formats import Decoder
 from support.kafka.registry import encode_avro
 
+UNCHANGED = "__debezium_unavailable_value"
 ROW = {
     "amount": Decimal("-1.25"),
     "day": date(1969, 12, 31),

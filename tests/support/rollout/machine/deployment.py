@@ -9,7 +9,6 @@ from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.backtest import Backtest, BacktestSums, RefitCheck, RefitResult
 from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.phase import IDLE_PHASES, Phase
-from sluice_core.rules_version import FIRST_RULES
 from sluice_core.tally import TallyQuery
 from sluice_core.types import Action, ActionVerb, Difference, Routes, SignOff
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint, parse_status
@@ -38,6 +37,7 @@ from support.rollout.machine.oracle import Oracle, get_traffic
 from support.rollout.machine.report import Report
 from support.rollout.machine.traffic_checks import check_replay, check_status, check_traffic
 
+FIRST_RULES = 1
 _CLEARED = Clearance(policy="production", risk_class="Medium", digest="", policy_digest="")
 POLICIES = {
     effect.value: replace(

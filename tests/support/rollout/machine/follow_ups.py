@@ -3,7 +3,6 @@
 from datetime import timedelta
 
 from sluice_core.phase import IDLE_PHASES, Phase
-from sluice_core.rules_version import PROOF_RULES
 from sluice_core.types import ActionVerb, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.revision import build_revision
@@ -11,6 +10,8 @@ from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.status_update import update_status
 
 from support.rollout.machine.report import Report
+
+PROOF_RULES = 7
 
 
 class FollowUps:

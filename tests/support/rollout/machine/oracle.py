@@ -19,7 +19,6 @@ from dataclasses import replace
 from sluice_core.clearance import Effect
 from sluice_core.message import get_code
 from sluice_core.phase import IDLE_PHASES, Outcome, Phase
-from sluice_core.rules_version import FIRST_RULES, PROOF_RULES
 from sluice_core.types import Action, ActionVerb, Revision, Verdict
 from sluice_operator.rollout.reconcile import Reconciliation
 from sluice_operator.rollout.revision import build_revision
@@ -28,6 +27,9 @@ from sluice_operator.rollout.status_update import update_status
 
 from support.rollout.machine.attempt import PROMOTION, Attempt, View
 from support.rollout.machine.report import Report
+
+FIRST_RULES = 1
+PROOF_RULES = 7
 
 
 def get_traffic(status: Status) -> tuple[int, int]:

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from sluice.services.doctor import crds
-from sluice.services.doctor.crds import SELDON_1, SELDON_2, check_crds, find_differences
+from sluice.services.doctor.crds import SELDON_2, check_crds, find_differences
 from sluice.services.doctor.result import CheckStatus
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.kube.canned_api import (
@@ -17,6 +17,7 @@ from support.kube.canned_api import (
 )
 from support.messages import assert_message
 
+SELDON_1 = "seldondeployments.machinelearning.seldon.io"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WANTED = build_definition(MODEL_DEPLOYMENT)
 NAME = "customresourcedefinition modeldeployments.sluice.dev"

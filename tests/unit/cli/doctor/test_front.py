@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sluice.services.doctor.front import HOSTS, check_front
+from sluice.services.doctor.front import check_front
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.gateway.front_site import build_certificate, resolving
 from support.gateway.identity_provider import IdentityProvider
@@ -13,6 +13,7 @@ from support.kube.canned_api import APPS, refused, results_of, site_of
 from support.messages import assert_message
 from support.serving.process import free_ports
 
+HOSTS = "sluice.dev/hosts"
 CERTIFICATE = "/apis/cert-manager.io/v1/namespaces/sluice/certificates/sluice-front"
 ROUTE = "/apis/gateway.networking.k8s.io/v1/namespaces/sluice/httproutes/sluice-front"
 HOST = "mlflow.example.com"

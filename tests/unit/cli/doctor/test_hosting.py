@@ -2,7 +2,7 @@
 
 import pytest
 from sluice.services.doctor.checks import run_checks
-from sluice.services.doctor.cluster import EXTERNAL_METRICS, check_hosting
+from sluice.services.doctor.cluster import check_hosting
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from support.cli.forwarded_installation import build_gateway
@@ -15,7 +15,7 @@ from support.kube.canned_api import (
 
 DEPLOYMENTS = "/apis/sluice.dev/v1alpha1/modeldeployments"
 POLICIES = "/apis/security.istio.io/v1beta1/namespaces/{}/peerauthentications"
-PROVIDER = f"/apis/apiregistration.k8s.io/v1/apiservices/{EXTERNAL_METRICS}"
+PROVIDER = "/apis/apiregistration.k8s.io/v1/apiservices/v1beta1.external.metrics.k8s.io"
 SIDECAR = {"sidecar.istio.io/status": "{}"}
 STRICT = {"mtls": {"mode": "STRICT"}}
 OWN = {"selector": {"matchLabels": {"app": "gateway"}}}

@@ -6,7 +6,6 @@ from typing import Any
 
 import pytest
 from sluice.services.doctor.images import parse_image_name, parse_image_tag
-from sluice.services.doctor.installation import CHART_NAME
 from sluice.services.doctor.release import check_versions
 from sluice.services.doctor.result import CheckStatus
 from support.kube.canned_api import (
@@ -66,7 +65,7 @@ def test_an_image_pinned_by_digest_has_no_version_to_check():
 def build_workload(chart: str, image: str) -> dict[str, Any]:
     pod = {"containers": [{"name": chart, "image": image}]}
     return {
-        "metadata": {"name": f"sluice-{chart}", "labels": {CHART_NAME: chart}},
+        "metadata": {"name": f"sluice-{chart}", "labels": {"app.kubernetes.io/name": chart}},
         "spec": {"template": {"spec": pod}, "podSpec": pod},
     }
 

@@ -2,7 +2,6 @@
 
 import numpy as np
 import pytest
-from sluice_judge.pairs.rows import UNKNOWN_CLASS
 from support.models.backtests import ROWS, score, train
 
 GRADED = ROWS.assign(y=np.array(["bronze", "silver", "gold"])[np.searchsorted([-1, 1], ROWS["a"])])
@@ -18,7 +17,7 @@ def model(tmp_path_factory):
 def test_an_unknown_class_is_reported_and_does_not_prevent_a_verdict(model):
     found = score(model, NEW.assign(y=NEW["y"].mask(SOME, "iron")))
 
-    assert ((found.labels == UNKNOWN_CLASS).sum(), found.against_safe) == (200, ())
+    assert ((found.labels == "(unknown class)").sum(), found.against_safe) == (200, ())
     assert "'iron'" in " ".join(found.notes)
 
 

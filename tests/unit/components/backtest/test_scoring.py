@@ -11,7 +11,6 @@ from sluice_components.backtest.scoring import score_project, score_recorded, sc
 from sluice_components.cell_hashes import RowHasher
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.evaluate.champion import load_champion
-from sluice_components.privacy.plan import KEY_VARIABLE
 from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column
 from sluice_components.project.source import Source
 from sluice_components.project.validation import check_reserve
@@ -20,7 +19,6 @@ from sluice_components.training_rows import find_project
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.records import Label
 from sluice_ledger.url import open_ledger, sqlite_url
-from sluice_package.layout import ROW_HASHES, TRAINING_HASHES, TRAINING_ROWS
 from sluice_package.reference import Reference
 from support.ledger.inputs import record_inputs
 from support.models.backtests import (
@@ -37,6 +35,8 @@ from support.models.backtests import (
 )
 from support.models.stages import build_project, run_stages
 
+ROW_HASHES = "sluice/rows.bin"
+TRAINING_ROWS = "sluice/training.json"
 TIMED = {"time": "at", "split": {"method": "temporal", "holdout": 0.2}}
 RESERVE = {"reserve": {"share": 0.2}}
 PERSONAL = {"columns": {"id": {"personal": True}}}
@@ -204,7 +204,7 @@ def test_an_anchor_that_does_not_load_is_reported(plain, tmp_path):
 
 
 def test_unknown_training_rows_prevent_the_verdict_that_they_favour(plain, tmp_path):
-    files = TRAINING_ROWS, TRAINING_HASHES, ROW_HASHES
+    files = TRAINING_ROWS, "sluice/training.bin", ROW_HASHES
     unknown = copy_without(plain, tmp_path / "package", *files, lineage={})
     first, second = score(unknown, NEW, stable=plain), score(plain, NEW, stable=unknown)
     assert (len(first.against_safe), first.against_harm) == (1, ())
@@ -215,7 +215,7 @@ def test_unknown_training_rows_prevent_the_verdict_that_they_favour(plain, tmp_p
 
 
 def test_an_older_package_is_trusted_only_on_its_own_source(plain, tmp_path):
-    older = copy_without(plain, tmp_path / "package", TRAINING_ROWS, TRAINING_HASHES)
+    older = copy_without(plain, tmp_path / "package", TRAINING_ROWS, "sluice/training.bin")
     ROWS.to_csv(tmp_path / "rows.csv", index=False)
     assert count_sound(score_source(older)) == 400
     found = score(older, ROWS)
@@ -274,7 +274,7 @@ def test_new_rows_of_a_known_group_are_left_out(tmp_path):
 @pytest.mark.slow
 def test_personal_rows_are_recognized_by_time_with_a_margin_for_zones(tmp_path):
     model = train(tmp_path, **PERSONAL, **TIMED)
-    assert TRAINING_HASHES not in model.manifest.files
+    assert "sluice/training.bin" not in model.manifest.files
     assert count_sound(score(model, NEW)) == 400
     assert count_sound(score(model, ROWS.assign(at=ROWS["at"] + timedelta(hours=9)))) == 395
     assert "'at'" in score(model, NEW.drop(columns="at")).against_safe[0]
@@ -296,7 +296,7 @@ def test_successive_versions_share_a_reserve_across_engines(tmp_path):
 def test_a_pseudonymized_reserve_needs_its_key_and_erased_subjects_are_left_out(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setenv(KEY_VARIABLE, key := "k" * 32)
+    monkeypatch.setenv("SLUICE_PSEUDONYM_KEY", key := "k" * 32)
     pseudonymize_column(stored := OLD.copy(), "id", key.encode())
     sections = {"subject": "id", "pseudonymize": ["id"], "reserve": {"share": 0.2, "by": "id"}}
     model = train(tmp_path, stored, **PERSONAL, **sections)
@@ -306,8 +306,8 @@ def test_a_pseudonymized_reserve_needs_its_key_and_erased_subjects_are_left_out(
     assert list(score(model, OLD).labels) == list(reserved["y"])
     found = score(model, OLD, erasures={str(reserved["id"].iloc[0])})
     assert (count_sound(found), found.left_out["of erased subjects"]) == (len(reserved) - 1, 1)
-    monkeypatch.delenv(KEY_VARIABLE)
-    assert KEY_VARIABLE in score(model, OLD).against_safe[0]
+    monkeypatch.delenv("SLUICE_PSEUDONYM_KEY")
+    assert "SLUICE_PSEUDONYM_KEY" in score(model, OLD).against_safe[0]
 
 
 @pytest.fixture

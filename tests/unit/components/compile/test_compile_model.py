@@ -35,11 +35,12 @@ from sklearn.tree import DecisionTreeRegressor
 from sluice_components.compile.stage import compile_model, read_columns
 from sluice_components.train.columns import build_calendar_steps
 from sluice_package.contract import Contract
-from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.portable.session import CompiledModel, SessionError
 from support.messages import assert_message, raises
 from support.models.compiled_models import PRICE, build_contract, draw_orders, train_on_orders
 
+COMPILED = "sluice/compiled.json"
+ONNX_MODEL = "model.onnx"
 HOLDOUT, UNSEEN = draw_orders(100, seed=1), draw_orders(1500, seed=2)
 LOGISTIC = "sklearn.linear_model.LogisticRegression"
 FEW: dict[str, Any] = {"n_estimators": 8, "n_jobs": 1}

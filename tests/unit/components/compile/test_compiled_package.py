@@ -7,13 +7,14 @@ from typing import Any
 
 import pytest
 from sluice_components.compile.stage import read_columns
-from sluice_package.layout import COMPILED, ONNX_MODEL
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor
 from sluice_package.seal import seal
 from support.data.training_rows import trips
 from support.messages import assert_message
 from support.models.package_making import trip_package, trip_project
+
+COMPILED = "sluice/compiled.json"
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +52,7 @@ def test_the_compiled_model_serves_without_the_pickle(
 
 
 def test_an_older_package_serves_without_a_warning(package: ModelPackage, tmp_path: Path) -> None:
-    predictor = load_predictor(seal_copy(package, tmp_path, {ONNX_MODEL: None, COMPILED: None}))
+    predictor = load_predictor(seal_copy(package, tmp_path, {"model.onnx": None, COMPILED: None}))
 
     assert (predictor.engine, predictor.warning) == ("original", None)
 
@@ -71,7 +72,7 @@ def test_different_predictions_for_the_check_rows_fall_back_to_the_original(
 
 
 @pytest.mark.parametrize(
-    "files", [{ONNX_MODEL: b"no model"}, {COMPILED: b'{"later": 1}'}, {COMPILED: b"{}"}]
+    "files", [{"model.onnx": b"no model"}, {COMPILED: b'{"later": 1}'}, {COMPILED: b"{}"}]
 )
 def test_an_unloadable_compiled_model_falls_back_to_the_original(
     package: ModelPackage, files: dict[str, Any], tmp_path: Path

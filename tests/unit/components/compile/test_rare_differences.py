@@ -14,7 +14,6 @@ from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.pipeline import FeatureUnion, make_pipeline
 from sluice_components.compile.conversion import convert_model
 from sluice_components.compile.stage import build_probes, compile_model, read_columns
-from sluice_package.layout import ONNX_MODEL
 from sluice_package.portable.session import CompiledModel
 from support.messages import assert_message
 from support.models.compiled_models import build_contract, draw_orders
@@ -69,7 +68,7 @@ def test_scalers_are_bit_identical(scaler: Any, sparse_threshold: int, tmp_path:
 
     found = compile_model(model, build_contract(model, names), ROWS, tmp_path)
 
-    compiled = CompiledModel((tmp_path / ONNX_MODEL).read_bytes(), found.model_dump())
+    compiled = CompiledModel((tmp_path / "model.onnx").read_bytes(), found.model_dump())
     assert compiled.predict(asked)[0] == model.predict(pd.DataFrame(asked)).tolist()
 
 

@@ -16,7 +16,6 @@ from sluice_components.holdout_predictions import class_texts
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.checks import Champion
 from sluice_features.definition import identify_view
-from sluice_package.layout import LINEAGE
 from sluice_package.seal import finish_package
 from support.messages import assert_message
 from support.models.packages import LOAN_COLUMNS, TARGET, loan_model, loans
@@ -34,7 +33,7 @@ def champion(tmp_path):
     events = {"customer_id": LOANS["customer"], "at": "2024-01-01T12:00", "owed": LOANS["amount"]}
     pd.DataFrame(events).to_csv(tmp_path / "debts.csv", index=False)
     debt_package(tmp_path / "model")
-    (tmp_path / "model" / LINEAGE).write_text("{}")
+    (tmp_path / "model" / "sluice/lineage.json").write_text("{}")
     finish_package(tmp_path / "model")
     return ChampionPackage(folder=tmp_path / "model", base=str(tmp_path))
 

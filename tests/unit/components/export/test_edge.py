@@ -23,7 +23,6 @@ from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.serving_test.cases import build_cases
 from sluice_components.serving_test.server import serve_package
 from sluice_package.contract import Contract
-from sluice_package.layout import COMPILED
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.portable.problems import InvalidInputError
@@ -34,6 +33,7 @@ from support.data.training_rows import estimator, fitted, trips
 from support.messages import assert_message, raises
 from support.models.package_making import trip_package, trip_project
 
+COMPILED = "sluice/compiled.json"
 pytestmark = pytest.mark.slow
 
 ROW = {"distance": 900.5, "hour": 18, "carrier": "BB"}

@@ -3,11 +3,12 @@ import pytest
 from sluice_components.dataset import read_frame
 from sluice_components.errors import ContractError, JoinError, SourceError
 from sluice_components.ingest.stage import build_table, ingest
-from sluice_components.project.config import UNREADABLE, Join
+from sluice_components.project.config import Join
 from sluice_components.project.source import Source
 from support.data.tables import contract, csv_file, parquet_file
 from support.messages import raises
 
+UNREADABLE = "unreadable:"
 SOURCE = Source(path="people.csv")
 PLANS = Join(
     source=Source(path="plans.csv"), on=("plan",), columns=("price",), rename={"price": "cost"}

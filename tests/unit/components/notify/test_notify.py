@@ -4,7 +4,6 @@ from datetime import UTC, datetime
 
 import pytest
 from sluice_components.notify.stage import (
-    WEBHOOK,
     RunResult,
     build_event,
     notify_plain,
@@ -23,7 +22,7 @@ FAILED = {
 
 def test_a_webhook_receives_the_result_of_the_run(monkeypatch) -> None:
     with listener(204) as (address, heard):
-        monkeypatch.setenv(WEBHOOK, address)
+        monkeypatch.setenv("SLUICE_WEBHOOK_URL", address)
         assert_message(notify_plain("train-tumours", FAILED, event=True), "HTTP 204")
     assert_message(heard[0].pop("text"), "train-tumours", "failed", "Task train failed.")
     assert heard == [
@@ -52,12 +51,12 @@ def test_a_redirect_to_a_login_page_is_not_a_delivery() -> None:
 @pytest.mark.parametrize("address", ["http://127.0.0.1:1/s3cret", "file:///etc/s3cret", "s3cret:x"])
 def test_a_broken_webhook_raises_no_error_and_its_url_stays_secret(address) -> None:
     said = post_webhook(address, parse_run_result("p", FAILED), pause_seconds=0)
-    assert WEBHOOK in said
+    assert "SLUICE_WEBHOOK_URL" in said
     assert "s3cret" not in said
 
 
 def test_no_notification_is_sent_unless_configured(monkeypatch) -> None:
-    monkeypatch.delenv(WEBHOOK, raising=False)
+    monkeypatch.delenv("SLUICE_WEBHOOK_URL", raising=False)
     assert_message(notify_plain("p", {"state": "SUCCEEDED"}, event=False))
 
 

@@ -17,7 +17,6 @@ from sluice_ledger.sqlite import store
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_package.atomic_write import write_atomically
 from sluice_package.contract import Contract
-from sluice_package.layout import VARIATION
 from support.ledger.inputs import POLICY
 from support.ledger.outcomes import (
     arm_outcomes,
@@ -32,6 +31,7 @@ from support.models.batches import HEADER, TWO_LOANS, answer, run_batch, seal_pr
 from support.models.packages import LOAN_CONTRACT, write_segments, write_weight
 from support.tiers import integration
 
+VARIATION = "sluice/variation.json"
 STABLE = {"deployment": "loans", "revision": "loans-1"}
 
 

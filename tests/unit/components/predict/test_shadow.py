@@ -12,7 +12,6 @@ from sluice_core.types import GateQuery
 from sluice_ledger.queries import PairLogQuery
 from sluice_ledger.url import open_ledger, sqlite_url
 from sluice_operator.evidence.ledger import LedgerEvidence
-from sluice_operator.rollout.anchor import ANCHOR_REVISION
 from support.ledger.postgres_server import postgres
 from support.ledger.service import service, token_of
 from support.models.backtests import NEW, OLD, ROWS, train
@@ -105,7 +104,7 @@ def test_a_missing_anchor_and_reused_rows_are_reported(score, url, models, tmp_p
             gate="g",
             metric="Accuracy",
             comparison="Paired",
-            stable=f"m-0{ANCHOR_REVISION}",
+            stable="m-0.anchor",
             candidate="m-2",
             since=0,
             tally=TallyQuery(),

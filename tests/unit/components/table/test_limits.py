@@ -16,10 +16,10 @@ from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
 from sluice_components.table.read import find_columns, read_table
 from sluice_components.table.stream import iter_pieces
-from sluice_components.table.width import MOST_COLUMNS
 from support.data.workbooks import workbook
 from support.messages import raises
 
+MOST_COLUMNS = 5120
 DETECTED = TableFormat()
 WIDE = [f"gene{number}" for number in range(MOST_COLUMNS + 1)]
 SYNC = b"0123456789abcdef"

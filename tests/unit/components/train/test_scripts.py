@@ -12,15 +12,12 @@ from sluice_components.project.features import Features
 from sluice_components.table.file import TableFile
 from sluice_components.table.format import TableFormat
 from sluice_components.table.profile import profile_table
-from sluice_components.word_patterns import (
-    DEFAULT_PATTERN,
-    choose_pair_pattern,
-    choose_word_pattern,
-)
+from sluice_components.word_patterns import choose_pair_pattern, choose_word_pattern
 from sluice_package.contract import Contract
 from sluice_package.schema import Column, ColumnType, Schema
 from support.data.training_rows import TARGET, estimator, fitted
 
+DEFAULT_PATTERN = "(?u)\\b\\w\\w+\\b"
 LANGUAGES = {  # the separator, the two words that decide the class, and other words
     "bengali": (" ", "ভালো বাজে", "আজ বই এই খুব ছিল আমার দাম দোকান"),
     "tamil": (" ", "சரி தவறு", "இந்த படம் இன்று கடை விலை நான் அது மிக"),

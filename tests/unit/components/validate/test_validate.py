@@ -3,9 +3,7 @@ import pytest
 from sluice_components.dataset import read_frame, write_frame
 from sluice_components.errors import ContractError
 from sluice_components.ingest.stage import ingest
-from sluice_components.project.config import UNREADABLE
 from sluice_components.project.source import Source
-from sluice_components.validate.pandera_schema import MISSING
 from sluice_components.validate.stage import format_report, validate
 from support.data.tables import contract, csv_file
 from support.messages import assert_message, raises
@@ -52,7 +50,7 @@ def test_the_report_counts_the_rows_per_reason(run):
     first, second, third = report.reasons
     assert_message(first, "age: ", 120)
     assert_message(second, "age: ", " 0")
-    assert third == f"plan: {MISSING}"
+    assert third == "plan: missing"
     assert report.missing == {"age": 0, "plan": 0.25, "price": 0}
 
 
@@ -67,13 +65,13 @@ def test_a_missing_value_is_fine_where_the_contract_allows_it(run):
 def test_a_missing_value_in_a_required_column_is_quarantined(run):
     _, clean, bad = run(frame(age=[30, None, 40], plan=["a", "a", "b"]))
 
-    assert bad["reasons"].tolist() == [f"age: {MISSING}"]
+    assert bad["reasons"].tolist() == ["age: missing"]
     assert str(clean["age"].dtype) == "int64"
 
 
 def test_an_unreadable_cell_is_quarantined_with_its_text(run):
     table = frame(age=[30, None, 40], plan=["a", "c", "b"])
-    table[f"{UNREADABLE}age"] = pd.Series([None, "forty", None], dtype="str")
+    table["unreadable:age"] = pd.Series([None, "forty", None], dtype="str")
 
     report, clean, bad = run(table)
 
@@ -85,18 +83,18 @@ def test_an_unreadable_cell_is_quarantined_with_its_text(run):
 
 def test_a_missing_and_an_unreadable_cell_of_one_column_have_their_own_reasons(run):
     table = frame(age=[None, None, 40], plan=["a", "a", "b"])
-    table[f"{UNREADABLE}age"] = pd.Series([None, "forty", None], dtype="str")
+    table["unreadable:age"] = pd.Series([None, "forty", None], dtype="str")
 
     _, _, bad = run(table)
 
     missing, unreadable = bad["reasons"]
-    assert missing == f"age: {MISSING}"
+    assert missing == "age: missing"
     assert_message(unreadable, "age: ", "integer", "('forty')")
 
 
 def test_an_unreadable_cell_of_a_nullable_column_is_not_lost(run):
     table = frame(age=[1, 2, 3], plan=["a", "a", "b"], price=[1, None, 3])
-    table[f"{UNREADABLE}price"] = pd.Series([None, "dear", None], dtype="str")
+    table["unreadable:price"] = pd.Series([None, "dear", None], dtype="str")
 
     (reason,) = run(table)[2]["reasons"]
     assert_message(reason, "price: ", "float", "('dear')")

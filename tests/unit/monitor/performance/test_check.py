@@ -7,7 +7,6 @@ import numpy as np
 import pytest
 from sluice_core.api.monitor import Monitor, Review
 from sluice_package.holdout import parse_performance
-from sluice_package.variation import DAY, HOUR
 from support.messages import assert_message
 from support.monitor.labelled_traffic import (
     START,
@@ -18,6 +17,8 @@ from support.monitor.labelled_traffic import (
     draw_numbers,
 )
 
+DAY = 86_400.0
+HOUR = 3600.0
 DECIMAL = r"\d+\.\d+"
 
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")

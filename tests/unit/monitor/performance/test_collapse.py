@@ -8,9 +8,9 @@ from scipy.special import expit
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_monitor.performance.alarm import AlarmState
 from sluice_package.objective import Goal, Objective
-from sluice_package.variation import DAY
 from support.monitor.labelled_traffic import START, Watch, build_reference, classify
 
+DAY = 86_400.0
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 ROWS = 400
 OBJECTIVES = {

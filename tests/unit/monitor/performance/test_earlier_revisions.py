@@ -10,11 +10,12 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_package.holdout import HoldoutPerformance
-from sluice_package.variation import DAY
 from support.kube.memory_api_server import MemoryApiServer
 from support.ledger.rows import answered, truth
 from support.monitor.labelled_traffic import Watch, build_reference, draw_classes
 from support.monitor.monitored_model import NAME, MonitoredModel
+
+DAY = 86_400.0
 
 
 class Releases(MonitoredModel):

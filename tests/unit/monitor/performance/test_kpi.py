@@ -6,9 +6,10 @@ import numpy as np
 import pytest
 from sluice_core.api.monitor import Direction, Monitor, MonitoredKpi
 from sluice_monitor.performance.kpi import KpiState, report_kpis, update_kpi
-from sluice_package.variation import DAY, HOUR
 from support.monitor.labelled_traffic import START, sum_worth
 
+DAY = 86_400.0
+HOUR = 3600.0
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 PURCHASE = MonitoredKpi(name="purchase", maturity=timedelta(hours=1))
 

@@ -7,9 +7,9 @@ import pytest
 from sluice_components.holdout_predictions import RegressionPredictions
 from sluice_monitor.performance.check import PerformanceState
 from sluice_package.objective import Goal, Objective
-from sluice_package.variation import DAY
 from support.monitor.labelled_traffic import Watch, build_reference, classify, draw_classes
 
+DAY = 86_400.0
 pytestmark = pytest.mark.filterwarnings("error::RuntimeWarning")
 SCORE = Objective(goal=Goal.SCORE, positive="1", has_probabilities=True)
 AMOUNT = Objective(goal=Goal.AMOUNT, has_total=True)

@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 from scipy.special import softmax
 from sluice_package.objective import Goal, Objective
-from sluice_package.variation import DAY
 from support.monitor.labelled_traffic import (
     START,
     Watch,
@@ -16,6 +15,7 @@ from support.monitor.labelled_traffic import (
     draw_numbers,
 )
 
+DAY = 86_400.0
 DETECT = Objective(goal=Goal.DETECT, positive="1")
 
 

@@ -6,7 +6,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from sluice_core.api.scalars import (
-    LONGEST,
     format_decimal,
     format_duration,
     format_with_days,
@@ -15,6 +14,7 @@ from sluice_core.api.scalars import (
 from sluice_core.api.v1alpha1 import Gate, Metric
 from support.messages import raises
 
+LONGEST = timedelta(days=365)
 MILLIS = st.integers(0, int(LONGEST / timedelta(milliseconds=1)))
 
 

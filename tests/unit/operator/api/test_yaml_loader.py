@@ -1,13 +1,14 @@
 import pytest
 import yaml
 from sluice_core.yaml_loader import (
-    MAX_DEPTH,
     USER_FILE_LIMITS,
     YamlLimitError,
     YamlLimits,
     load_yaml_documents,
 )
 from support.messages import raises
+
+MAX_DEPTH = 100
 
 
 def swelling(levels: int) -> str:

@@ -22,12 +22,12 @@ from sluice_ledger.audit import AuditKind
 from sluice_operator.controller.audit import writer
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE
 from support.eventually import eventually
 from support.local.audited import AuditedLaptop
 from support.local.simulated import FAILING, HEALTHY, NAME, wanted
 from support.rollout.clearance import OWNER, TESTER, VALIDATOR, digest_of, policy_body
 
+NAMESPACE = "default"
 KEY = NAMESPACE, NAME
 
 

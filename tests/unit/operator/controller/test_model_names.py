@@ -11,7 +11,6 @@ from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from sluice_operator.controller.metrics import Metrics
 from sluice_operator.controller.model_names import add_model_names, name_model
 from sluice_operator.controller.settings import Settings
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.behaviour import Behaviour
 from sluice_operator.simulation.world import World
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name
@@ -53,14 +52,14 @@ def test_only_the_first_whole_mention_of_a_revision_gets_a_name() -> None:
 def test_the_records_of_a_rollback_name_the_model(tmp_path: Path) -> None:
     laptop = SimulatedLaptop.at(tmp_path).wants("1").until(Phase.HEALTHY)
     laptop.wants("2", FAILING).until(Phase.PROGRESSING)
-    during = laptop.home.objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)["status"]
+    during = laptop.home.objects.get(MODEL_DEPLOYMENT, "default", NAME)["status"]
     assert (during["stable"]["model"], during["candidate"]["model"]) == ("churn/1", "churn/2")
     assert during["step"]["display"]
 
     laptop.until(Phase.ROLLED_BACK).ask(ActionVerb.ABORT, "2")
     laptop.run(5)
 
-    after = laptop.home.objects.get(MODEL_DEPLOYMENT, NAMESPACE, NAME)["status"]
+    after = laptop.home.objects.get(MODEL_DEPLOYMENT, "default", NAME)["status"]
     assert (after["step"]["display"], after["step"]["index"]) == ("", 1)
     stalled = next(one for one in after["conditions"] if one["type"] == "Stalled")
     assert stalled["reason"] == "Idle"

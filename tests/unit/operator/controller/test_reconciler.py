@@ -7,7 +7,7 @@ import pytest
 from sluice_core.api.rolloutrun import RunStatus
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.types import Routes
-from sluice_kube.resources import EVENT, FINALIZER, MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN
+from sluice_kube.resources import EVENT, MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.world import World
@@ -38,7 +38,7 @@ def serving(operator):
 def test_the_first_model_is_adopted(serving):
     assert serving.status["phase"] == "Healthy"
     assert serving.status["stable"]["uri"] == V1
-    assert serving.body["metadata"]["finalizers"] == [FINALIZER]
+    assert serving.body["metadata"]["finalizers"] == ["sluice.dev/routes"]
 
 
 @pytest.mark.parametrize("seconds", [1, 700])
@@ -258,7 +258,7 @@ def test_a_deleted_deployment_is_removed_once_its_routes_are_gone(serving):
 
 def test_a_copy_that_already_has_the_finalizer_can_be_deleted(operator):
     operator.apply(V1)
-    exported = {"finalizers": [FINALIZER]}
+    exported = {"finalizers": ["sluice.dev/routes"]}
     operator.memory.edit(MODEL_DEPLOYMENT, *KEY, lambda body: body["metadata"].update(**exported))
     operator.run(20)
     operator.memory.delete(MODEL_DEPLOYMENT, *KEY)

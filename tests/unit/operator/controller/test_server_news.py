@@ -2,8 +2,9 @@
 
 import pytest
 from sluice_kube.resources import SELDON_SERVER, Object
-from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from support.operator.world import KEY, NAMESPACE, OperatorWorld
+
+KEEPS_ROUTES = "StatefulSetOrDeploymentReady"
 
 
 def server(pods: int, *conditions: str) -> Object:

@@ -13,8 +13,8 @@ from sluice_kube.resources import DEPLOYMENT, LEASE, MODEL_DEPLOYMENT, ROLLOUT_R
 from sluice_ledger.records import Label
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.settings import Settings
-from sluice_operator.controller.verdict.endpoint import VERSION_ANNOTATION, build_endpoint
-from sluice_operator.kube.rbac import CANARY, REPLICA_SET, VERDICT_SECRET
+from sluice_operator.controller.verdict.endpoint import build_endpoint
+from sluice_operator.kube.rbac import CANARY, REPLICA_SET
 from sluice_operator.rollout.decide import Decision
 from sluice_operator.rollout.reconcile import Intervals
 from support.log_only import open_site
@@ -34,7 +34,7 @@ class Site(SimulatedStage):
     def __init__(self):
         super().__init__()
         tokens = {"token": b64encode(b"secret\n").decode(), "empty": ""}
-        self.others = {(SECRET, VERDICT_SECRET): {"data": tokens}}
+        self.others = {(SECRET, "sluice-verdict-tokens"): {"data": tokens}}
         self.renew_lease()
         self.serving("fraud")
 
@@ -65,7 +65,7 @@ class Site(SimulatedStage):
         self.others[MODEL_DEPLOYMENT, "fraud"] = body | {"status": body["status"] | changes}
 
     def run(self, kind, name, version=None, image="fraud:1"):
-        metadata = {"annotations": {VERSION_ANNOTATION: version}} if version else {}
+        metadata = {"annotations": {"sluice.dev/model-version": version}} if version else {}
         template = {"metadata": metadata, "spec": {"containers": [{"image": image}]}}
         self.others[kind, name] = {"spec": {"template": template}}
 

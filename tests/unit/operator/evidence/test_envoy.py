@@ -6,10 +6,6 @@ from hypothesis import strategies as st
 from sluice_core.types import Arm, GateQuery, Window
 from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.evidence.envoy import (
-    BAD,
-    EXISTS,
-    LAUNCH,
-    TOTAL,
     EnvoyCounters,
     EnvoyEvidence,
     count_errors,
@@ -101,12 +97,12 @@ def test_an_unrecognized_cursor_counts_from_now():
 
 def test_counters_are_found_by_name_and_absent_ones_are_zero():
     stats = {
-        LAUNCH: "L1",
-        f"cluster.churn-a.{EXISTS}": 4,
-        f"cluster.churn-a.{TOTAL}": 4,
-        f"cluster.churn-a.{BAD}": 1,
-        f"cluster.churn-b.{EXISTS}": 0,
-        f"cluster.other.{EXISTS}": 9,
+        "cluster_manager.cds.version_text": "L1",
+        "cluster.churn-a.upstream_rq_total": 4,
+        "cluster.churn-a.upstream_rq_completed": 4,
+        "cluster.churn-a.upstream_rq_5xx": 1,
+        "cluster.churn-b.upstream_rq_total": 0,
+        "cluster.other.upstream_rq_total": 9,
     }
     found = count_errors(stats, ["churn-a", "churn-b", "churn-c"])
     assert found == counted((4, 1), (0, 0))

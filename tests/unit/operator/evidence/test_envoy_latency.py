@@ -8,7 +8,6 @@ from sluice_core.types import Arm, CategoryCounts, GateQuery, Window
 from sluice_kube.errors import ExternalError
 from sluice_operator.backend.local.free_ports import PortPool
 from sluice_operator.evidence.envoy import (
-    LAUNCH,
     EnvoyCounters,
     EnvoyEvidence,
     count_slow_requests,
@@ -16,6 +15,8 @@ from sluice_operator.evidence.envoy import (
     window_from_stats,
 )
 from support.messages import assert_message, raises
+
+LAUNCH = "cluster_manager.cds.version_text"
 
 
 def histogram(revision: str, **cumulative: int) -> dict[str, object]:

@@ -12,7 +12,6 @@ from sluice_core.types import DesiredTraffic
 from sluice_kube.errors import ConflictError
 from sluice_kube.resources import AUTOSCALER, CONFIG_MAP, DEPLOYMENT, POD, SERVICE
 from sluice_operator.backend.kubernetes.readiness import describe_shortage
-from sluice_operator.backend.kubernetes.render import REVISION_LABEL
 from sluice_operator.backend.kubernetes.routes import read_upstreams
 from sluice_operator.kube.cache import ObjectCache
 from sluice_operator.kube.rbac import POD_TEMPLATE, SERVER_TEMPLATE
@@ -267,7 +266,7 @@ def test_a_retry_replaces_the_pods_that_failed(world):
 
 
 def test_a_missing_replica_of_stable_names_the_cause_of_its_download():
-    metadata = {"name": "p", "namespace": "ml", "labels": {REVISION_LABEL: ONE.name}}
+    metadata = {"name": "p", "namespace": "ml", "labels": {"sluice.dev/revision": ONE.name}}
     download = {
         "name": "download",
         "state": {"waiting": {"reason": "CrashLoopBackOff"}},

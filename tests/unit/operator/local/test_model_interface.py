@@ -7,7 +7,6 @@ import httpx
 from sluice_operator.backend.local.model_servers import ModelServer, ModelServerConfig
 from sluice_operator.rollout.model_interface import find_input_changes
 from sluice_package.contract import Contract
-from sluice_package.layout import CONTRACT
 from sluice_package.schema import Column, Schema
 from support.models.packages import loan_package
 from support.models.view_packages import debt_package
@@ -16,8 +15,8 @@ from support.rollout.specs import STABLE
 
 def test_the_interface_never_lacks_its_outputs_during_a_start_or_a_restart(tmp_path):
     contract = Contract(input=Schema(columns=(Column(name="age", type="float"),)), target="y")
-    (tmp_path / CONTRACT).parent.mkdir(exist_ok=True)
-    (tmp_path / CONTRACT).write_text(contract.model_dump_json())
+    (tmp_path / "sluice/schema.json").parent.mkdir(exist_ok=True)
+    (tmp_path / "sluice/schema.json").write_text(contract.model_dump_json())
     pool = SimpleNamespace(acquire=lambda: 1, release=lambda _: None)
     config = ModelServerConfig(
         folder=tmp_path, ledger="", spool=tmp_path, runtime=None, resolve=None, pool=pool

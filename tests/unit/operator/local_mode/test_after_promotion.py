@@ -16,7 +16,6 @@ from sluice_core.types import ModelComparison
 from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller import journal, recorder
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.shadow import SimulatedPairLog
 from sluice_operator.simulation.world import World
@@ -86,7 +85,7 @@ def serve(laptop, days):
 
 
 def read_run(laptop):
-    return laptop.home.objects.get(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2")["status"]
+    return laptop.home.objects.get(ROLLOUT_RUN, "default", f"{NAME}-2")["status"]
 
 
 def test_a_revoked_model_is_neither_scored_nor_restored(tmp_path):
@@ -110,7 +109,7 @@ def test_scoring_does_not_evict_the_journal_of_the_rollout(tmp_path, monkeypatch
     assert {"RolloutStarted", "GateSafe", "Promoted"} <= reasons
     assert list(map(record.difference, record.mismatched)) == []
     assert "after the attempt" in read_record(laptop.home.rollouts, NAME, 2).notes[0]
-    laptop.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2-page-{numbers[-2]}")
+    laptop.home.objects.delete(ROLLOUT_RUN, "default", f"{NAME}-2-page-{numbers[-2]}")
     assert list(verify_attempt(Target(home=laptop.home.root), NAME, 2).mismatched)
 
 
@@ -151,7 +150,7 @@ def test_scoring_survives_a_crash_before_the_next_attempt_has_a_record(tmp_path)
     laptop = serve(promote(tmp_path), 3)
     labels = laptop.home.rollouts.find(NAME)["status"]["followUp"]["scoring"]["labels"]
     laptop.deploy("3", Behaviour(startup=timedelta(hours=1)), **shadow_policy(ACCURACY)).run(1)
-    laptop.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-3")
+    laptop.home.objects.delete(ROLLOUT_RUN, "default", f"{NAME}-3")
     laptop.restart()
     assert laptop.run(2).status.scoring.labels >= labels > 0
 

@@ -10,7 +10,6 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.types import ActionVerb, Routes
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION
 from sluice_operator.local_mode.controller import POLL_INTERVALS
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.simulation.world import ROUTER_DOWN_MESSAGE, World
 from support.local.simulated import (
     FAILING,
@@ -32,7 +31,7 @@ def laptop(tmp_path):
 
 
 def deployment_file(laptop, name=NAME):
-    return laptop.home.objects.path(MODEL_DEPLOYMENT, (NAMESPACE, name))
+    return laptop.home.objects.path(MODEL_DEPLOYMENT, ("default", name))
 
 
 def passes_that_observe(laptop, count: int) -> int:
@@ -123,7 +122,7 @@ def test_a_bad_deployment_file_does_not_stop_the_others(laptop, caplog):
 
 
 def test_a_damaged_action_file_does_not_stop_a_rollout(laptop):
-    file = laptop.home.objects.path(ROLLOUT_ACTION, (NAMESPACE, "broken"))
+    file = laptop.home.objects.path(ROLLOUT_ACTION, ("default", "broken"))
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text("{")
     laptop.wants("v2").until(Phase.PROGRESSING).until(Phase.HEALTHY)

@@ -7,7 +7,6 @@ import pytest
 from sluice_core.errors import DamagedError
 from sluice_core.phase import Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT
-from sluice_operator.local_mode.home import NAMESPACE
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 from support.messages import assert_message, raises
 
@@ -20,7 +19,7 @@ def laptop(tmp_path):
 
 @pytest.fixture
 def file(laptop):
-    return laptop.home.objects.path(MODEL_DEPLOYMENT, (NAMESPACE, NAME))
+    return laptop.home.objects.path(MODEL_DEPLOYMENT, ("default", NAME))
 
 
 def test_an_edit_of_the_file_is_applied(laptop, file):

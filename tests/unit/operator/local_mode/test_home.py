@@ -7,7 +7,7 @@ from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, name_of
 from sluice_operator.controller.restore import StatusFormatError
-from sluice_operator.local_mode.home import MAX_FINISHED_ACTIONS, NAMESPACE, Home, read_json
+from sluice_operator.local_mode.home import MAX_FINISHED_ACTIONS, Home, read_json
 from sluice_operator.rollout.status import Status
 from sluice_package.atomic_write import write_text_atomically
 from support.local.simulated import NAME, SimulatedLaptop, wanted
@@ -28,7 +28,7 @@ def serving(tmp_path):
 
 
 def file_of(home: Home):
-    return home.objects.path(MODEL_DEPLOYMENT, (NAMESPACE, NAME))
+    return home.objects.path(MODEL_DEPLOYMENT, ("default", NAME))
 
 
 def test_an_applied_deployment_can_be_read_back(home):
@@ -142,7 +142,7 @@ def test_actions_are_listed_in_request_order(home):
 def test_actions_keep_their_order_after_the_clock_is_set_back(home, monkeypatch):
     paused = home.ask(NAME, ActionVerb.PAUSE, "churn-1", "")
     (stored,) = home.rollouts.actions(NAME)
-    home.objects.delete(ROLLOUT_ACTION, NAMESPACE, name_of(stored))
+    home.objects.delete(ROLLOUT_ACTION, "default", name_of(stored))
     monkeypatch.setattr("time.time_ns", lambda: 17)
     later = [home.ask(NAME, verb, "churn-1", "") for verb in (ActionVerb.ABORT, ActionVerb.RETRY)]
     assert home.actions(NAME) == tuple(later)

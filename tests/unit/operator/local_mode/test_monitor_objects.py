@@ -8,7 +8,7 @@ from sluice.services.installation.target import Target
 from sluice_core.errors import SpecError
 from sluice_kube.resources import INCIDENT, MODEL_MONITOR, TRAINING_RUN
 from sluice_operator.controller.recorder import build_owner_reference
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from support.local.simulated import NAME, SimulatedLaptop, wanted
 from support.messages import assert_message, raises
 
@@ -21,7 +21,7 @@ def laptop(tmp_path):
     made = SimulatedLaptop.at(tmp_path).wants("v1").run(5)
     owners = [build_owner_reference(made.home.rollouts.find(NAME))]
     for kind in KINDS:
-        metadata = {"name": NAME, "namespace": NAMESPACE, "ownerReferences": owners}
+        metadata = {"name": NAME, "namespace": "default", "ownerReferences": owners}
         made.home.objects.create(kind, {"metadata": metadata, "spec": {"deployment": NAME}})
     return made
 
@@ -29,7 +29,7 @@ def laptop(tmp_path):
 def report(laptop, state, message):
     """Set the monitor's status, run a few passes, and return the deployment."""
     objects, status = laptop.home.objects, {"state": state, "message": message}
-    body = objects.get(MODEL_MONITOR, NAMESPACE, NAME)
+    body = objects.get(MODEL_MONITOR, "default", NAME)
     objects.replace_status(MODEL_MONITOR, {**body, "status": status})
     return laptop.run(6).home.rollouts.find(NAME)
 

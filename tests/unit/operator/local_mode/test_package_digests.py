@@ -8,7 +8,7 @@ from sluice.services.installation.local.stable_packages import warn_if_unavailab
 from sluice_components.predict.model import choose_stable
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from sluice_operator.local_mode.home import DIGESTS, REJECTED, Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.migration import migrate
 from sluice_operator.local_mode.rejected_packages import RejectedPackages
 from sluice_operator.simulation.behaviour import Traffic
@@ -18,6 +18,8 @@ from sluice_package.manifest import read_manifest
 from sluice_package.package import ModelPackage
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name, uri, wanted
 from support.local.world import region_package
+
+DIGESTS = "digests"
 
 
 @dataclass
@@ -122,7 +124,7 @@ def test_a_rolled_back_package_is_remembered_by_its_pin(laptop, packages):
     laptop.world.stored[uri("v2")] = packages[1]
     status = laptop.wants("v2", FAILING).until(Phase.ROLLED_BACK).status
     RejectedPackages(laptop.home, lambda _: packages[1]).find(wanted("v2").spec, status)
-    (file,) = (laptop.home.root / REJECTED / NAME).iterdir()
+    (file,) = (laptop.home.root / "rejected" / NAME).iterdir()
     assert f"sha256:{file.name}" == read_manifest(packages[1]).digest
 
 

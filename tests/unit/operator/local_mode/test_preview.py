@@ -10,7 +10,6 @@ from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb, PreviewRoute
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, ROLLOUT_ACTION
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.rollout.status import PreviewStage
 from support.local.simulated import HEALTHY, NAME, PLAN, SimulatedLaptop, uri, wanted
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, policy_body
@@ -80,7 +79,7 @@ class PreviewLaptop(SimulatedLaptop):
         return self._create(ROLLOUT_ACTION, spec | {"by": "owner@example.com"})
 
     def _create(self, kind, spec):
-        metadata = {"namespace": NAMESPACE, "name": f"object-{len(self.asked)}"}
+        metadata = {"namespace": "default", "name": f"object-{len(self.asked)}"}
         self.asked.append(self.home.objects.create(kind, {"metadata": metadata, "spec": spec}))
         return self.run(1)
 

@@ -31,7 +31,7 @@ from sluice_operator.controller.figures import compute_figures
 from sluice_operator.controller.journal import JournalEncoder, compress, decompress, parse_lines
 from sluice_operator.controller.journal_chain import chain_line, compute_link
 from sluice_operator.kube.folder import FolderApiServer
-from sluice_operator.local_mode.home import NAMESPACE, Home
+from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.replay import entry_from_dict, replay_entries
 from support.local.audited import AuditedLaptop
@@ -75,7 +75,7 @@ def explain(record):
 
 def edit(home, change, **status):
     """Change the lines of the promotion's journal."""
-    run = home.objects.get(ROLLOUT_RUN, NAMESPACE, f"{NAME}-{PROMOTED}")
+    run = home.objects.get(ROLLOUT_RUN, "default", f"{NAME}-{PROMOTED}")
     lines = change(list(decompress(run["status"]["journal"])))
     status = {**run["status"], "journal": compress(lines)} | {
         key: find(lines, run["status"]) for key, find in status.items()
@@ -277,14 +277,14 @@ def test_expired_pages_are_no_damage_but_a_deleted_one_is(long, monkeypatch):
     assert list(map(record.difference, record.mismatched)) == []
     assert (list_pages(long), record.confirmed > 0) == ([3, 4], True)
     assert "the record starts at" in record.notes[0]
-    long.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2-page-4")
+    long.home.objects.delete(ROLLOUT_RUN, "default", f"{NAME}-2-page-4")
     record = verify(long.home)
     assert "removed" in record.difference(next(record.mismatched))
 
 
 def test_a_journal_without_its_first_lines_is_detected(long):
     fill_pages(long, 1)
-    long.home.objects.delete(ROLLOUT_RUN, NAMESPACE, f"{NAME}-2-page-1")
+    long.home.objects.delete(ROLLOUT_RUN, "default", f"{NAME}-2-page-1")
     edit(long.home, list, pages=lambda *_: [])
     assert "before it" in verify(long.home).difference(1)
 

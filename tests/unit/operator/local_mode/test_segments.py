@@ -15,7 +15,7 @@ from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, Cohort, ModelComparison, Verdict, Window
-from sluice_judge.segments import ABSENT, list_columns
+from sluice_judge.segments import list_columns
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.rollout.gates import format_findings
 from support.local.segmented import GATE, WITH_GROUP, SegmentedLaptop
@@ -82,7 +82,7 @@ def test_a_promotion_names_thin_segments_and_columns_that_were_not_judged(laptop
     laptop.comparison = replace(WITH_GROUP, segments=("group", "region"))
     laptop.apply()
     window = paired_window(GOOD, pairs("rare", 30))
-    absent = paired_window(pairs(ABSENT, 3630), column="region")
+    absent = paired_window(pairs("(absent)", 3630), column="region")
     laptop.labels = replace(window, segments=window.segments + absent.segments)
     assert laptop.run(20).status.stable.uri == uri("2")
     assert laptop.quality["message"] in laptop.find_event("Promoted")
@@ -92,7 +92,7 @@ def test_a_promotion_names_thin_segments_and_columns_that_were_not_judged(laptop
 
 @pytest.mark.slow
 def test_a_named_column_blocks_until_it_is_removed_and_no_label_is_lost(laptop):
-    laptop.apply(by=["group"]).label(GOOD._replace(value=ABSENT))
+    laptop.apply(by=["group"]).label(GOOD._replace(value="(absent)"))
     assert laptop.status.phase is Phase.SHADOWING
     assert_message(laptop.status.message, "group", "`by`", mask=[r"\b(\d+[hms])+\b"])
     assert laptop.apply(by=[]).run(20).status.stable.uri == uri("2")

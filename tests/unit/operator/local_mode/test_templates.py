@@ -6,7 +6,6 @@ from sluice_core.api.v1alpha1 import TemplateKind
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.phase import Outcome, Phase
 from sluice_kube.resources import GATE_TEMPLATE
-from sluice_operator.local_mode.home import NAMESPACE
 from support.admission.objects import template
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message, raises
@@ -27,7 +26,7 @@ class Laptop(SimulatedLaptop):
         return self
 
     def remove(self) -> None:
-        self.home.objects.delete(GATE_TEMPLATE, NAMESPACE, "house")
+        self.home.objects.delete(GATE_TEMPLATE, "default", "house")
 
     def condition(self, name: str) -> dict:
         conditions = self.home.rollouts.find(NAME)["status"]["conditions"]
@@ -106,7 +105,7 @@ def test_templates_applied_with_a_deployment_override_stored_ones(laptop):
 
 
 def test_a_damaged_template_is_reported(laptop):
-    path = laptop.home.objects.path(GATE_TEMPLATE, (NAMESPACE, "house"))
+    path = laptop.home.objects.path(GATE_TEMPLATE, ("default", "house"))
     path.write_text('{"kind": "GateTemplate"}')
     with raises(DamagedError, "CorruptFile", "house.json"):
         laptop.home.in_force(wanted("v2", **BORROWED).spec)

@@ -24,7 +24,6 @@ from sluice_operator.controller.notifier import LONGEST_RETRY_SECONDS, Notifier
 from sluice_operator.controller.recording import RecordingSync
 from sluice_operator.controller.timing import PollIntervals
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.notifications.outbox import Audience, build_outbox
 from sluice_operator.notifications.receivers import ReceiversFile
@@ -36,6 +35,7 @@ from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_nam
 from support.rollout.pairs import CLASSIFY, build_pairs
 from support.servers.receiver import run_endpoint
 
+NAMESPACE = "default"
 KEY = "whsec_" + base64.b64encode(b"k" * 32).decode()
 RETRAINING = Retraining(project="sluice.yaml")
 MIRROR = {"mirror": {"percent": 100}}

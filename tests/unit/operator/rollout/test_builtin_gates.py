@@ -4,18 +4,20 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.defaults import FAMILY_ALPHA, apply_defaults, sum_guardrail_alpha
+from sluice_core.api.defaults import apply_defaults, sum_guardrail_alpha
 from sluice_core.api.gate import MAX_GATES
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, ModelComparison, Pairs, Window
-from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION, add_builtin_gates
+from sluice_operator.rollout.builtin_gates import add_builtin_gates
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.queries import build_queries
 from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.status_update import update_status
 from support.rollout.specs import CANDIDATE, STABLE, sight, spec, status, window
 
+CLASSIFICATION = "Classification"
+FAMILY_ALPHA = 0.05
 ALL = frozenset(Metric)
 SPLIT_QUALITY = Gate(name="quality", metric="Accuracy", labels={"maturity": "1h"})
 CANARY = apply_defaults(spec(strategy={"type": "Canary", "waitForQuality": False}, gates=[]))
@@ -31,7 +33,7 @@ def list_added(own, task=CLASSIFICATION, metrics=ALL):
 def test_the_quality_guardrail_follows_the_task_and_the_steps():
     assert list_added(CANARY)["canary-quality"] is Metric.ACCURACY
     shadow = apply_defaults(spec(strategy={"type": "Shadow", "waitForQuality": False}, gates=[]))
-    assert list_added(shadow, REGRESSION) == {
+    assert list_added(shadow, "Regression") == {
         "rejections": Metric.REJECTION_RATE,
         "shadow-quality": Metric.MEAN_ABSOLUTE_ERROR,
     }
@@ -47,7 +49,7 @@ def test_a_paired_gate_does_not_replace_the_guardrail_of_the_canary():
         (CANARY.model_copy(update={"gates": (*CANARY.gates, SPLIT_QUALITY)}), CLASSIFICATION, ALL),
         (
             apply_defaults(spec(strategy={"type": "Canary", "ungated": True}, gates=[])),
-            REGRESSION,
+            "Regression",
             ALL,
         ),
         (CANARY, "", ALL),

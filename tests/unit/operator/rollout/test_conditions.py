@@ -8,12 +8,13 @@ from sluice_judge.evidence import Evidence
 from sluice_operator.rollout.conditions import build_conditions, build_scaling_events
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.quality import assess_quality
-from sluice_operator.rollout.rules.steps import DRIFT_LIMIT
 from sluice_operator.rollout.status import Attempt, Pause, PauseReason, PendingRollback
 from sluice_operator.rollout.users import DOMINANT_USER
 from support.messages import assert_message
 from support.rollout.specs import CANDIDATE, GATES, NOW, STABLE, serving, spec, status
 from support.rollout.texts import assert_coded
+
+DRIFT_LIMIT = timedelta(seconds=90)
 
 
 def conditions(of=None, seen=None):

@@ -5,7 +5,6 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.api.compatibility import Compatibility
-from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import ActionVerb, Difference
 from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.rollout.conditions import build_attempt_conditions
@@ -22,6 +21,8 @@ from support.rollout.pairs import (
     correct_later,
     delay,
 )
+
+SIXTH_RULES = 6
 
 
 def promote_harmful(**policy):

@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.types import SPLIT_PARTS, ActionVerb, Arm, Cohort, Window
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
@@ -15,6 +14,7 @@ from support.ledger.world import sqlite_world
 from support.rollout.pairs import AMOUNT, CLASSIFY, DAY, HOUR, Rollout, build_pairs
 from support.rollout.specs import NOW, sight, spec
 
+SIXTH_RULES = 6
 OWN = {"name": "own", "metric": "Accuracy", "margin": "1.2", "labels": {"maturity": "1h"}}
 NO_PAIRS = build_pairs([["0"], ["0"]], np.array(["0"]))
 

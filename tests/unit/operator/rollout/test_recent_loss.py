@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice_core.rules_version import FIRST_RULES
 from sluice_core.types import ActionVerb, Verdict
 from sluice_judge.pairs.update import update_pairs
 from support.rollout.pairs import ACCURACY, CLASSIFY, DAY, DETECT, Rollout, build_pairs
 
+FIRST_RULES = 1
 LABELS = {"maturity": "90d"}
 ROWS = 12_000
 TIMES = np.arange(ROWS) * (120 * DAY // ROWS)

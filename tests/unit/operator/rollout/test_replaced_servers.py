@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 from sluice_core.phase import Outcome, Phase
-from sluice_core.rules_version import FIRST_RULES
 from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.server_limits import describe_identity
 from sluice_operator.rollout.decide import decide
@@ -12,6 +11,8 @@ from sluice_operator.rollout.revision import build_revision
 from sluice_operator.rollout.rules.servers import IDENTITY_WAIT
 from sluice_operator.rollout.status import Attempt
 from support.rollout.specs import NOW, sight, spec, status, window
+
+FIRST_RULES = 1
 
 
 def model(version, host):

@@ -7,12 +7,13 @@ import pytest
 from sluice_core.phase import Phase
 from sluice_core.types import Arm, Observation, Routes, Verdict, Window
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.gates import SETTLING_TIME, create_gate_states, find_expected_share
+from sluice_operator.rollout.gates import create_gate_states, find_expected_share
 from sluice_operator.rollout.queries import find_active_gates
 from sluice_operator.rollout.status_update import update_status
 from support.rollout.specs import CANDIDATE, NOW, STABLE, serving, spec, status
 from support.rollout.texts import assert_coded
 
+SETTLING_TIME = timedelta(seconds=30)
 SPEC = spec(
     gates=[{"name": "split", "metric": "SampleRatio"}, {"name": "errors", "metric": "ErrorRate"}],
     strategy={

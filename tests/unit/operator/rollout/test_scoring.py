@@ -6,13 +6,11 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 from sluice_core.api.v1alpha1 import Rollback
-from sluice_core.rules_version import SIXTH_RULES
 from sluice_core.tally import Unpaired
 from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.assessor import track_trade_off
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.findings import lacks_approval
-from sluice_operator.rollout.follow_up import OVERTURNED
 from sluice_operator.simulation import shadow
 from sluice_operator.simulation.behaviour import Behaviour
 from support.rollout.pairs import (
@@ -28,6 +26,8 @@ from support.rollout.pairs import (
 )
 from support.rollout.specs import spec
 
+OVERTURNED = "VerdictOverturned"
+SIXTH_RULES = 6
 SHADOW_ROWS, WEEK = 4_000, 7 * DAY
 
 

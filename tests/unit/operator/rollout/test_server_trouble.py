@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.phase import Phase
-from sluice_core.rules_version import CURRENT_RULES, FIRST_RULES
+from sluice_core.rules_version import CURRENT_RULES
 from sluice_core.types import Action, ActionVerb
 from sluice_ledger.records import Prediction
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -22,6 +22,7 @@ from sluice_operator.rollout.status import Interruption, Pause, PauseReason, Rec
 from support.ledger.rows import answered
 from support.rollout.specs import NOW, sight, spec, status, window
 
+FIRST_RULES = 1
 RESPONSE = {"score": "p", "classes": ["0", "1"]}
 OLD = {"url": "http://old.invalid", "version": "1", "allowMirroring": True, "response": RESPONSE}
 NEW = OLD | {"url": "http://new.invalid", "version": "2"}

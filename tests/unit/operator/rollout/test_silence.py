@@ -7,11 +7,11 @@ import pytest
 from sluice_core.phase import Phase
 from sluice_core.types import Routes
 from sluice_operator.rollout.decide import decide
-from sluice_operator.rollout.rules.rollback import UNREADY_LIMIT
 from sluice_operator.rollout.status_update import update_status
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status, window
 from support.rollout.texts import assert_coded
 
+UNREADY_LIMIT = timedelta(seconds=10)
 ONLY_STABLE = frozenset({STABLE.name})
 ONLY_CANDIDATE = frozenset({CANDIDATE.name})
 LONG = NOW - UNREADY_LIMIT - timedelta(seconds=1)

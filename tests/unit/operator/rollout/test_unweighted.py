@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 import pytest
-from sluice_core.rules_version import PROOF_RULES
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Verdict
 from sluice_operator.rollout.concerns import doubt_unweighted
 from sluice_operator.rollout.gates import create_gate_states
 from support.rollout.specs import spec, status
 
+PROOF_RULES = 7
 QUALITY = {"name": "quality", "metric": "Accuracy", "labels": {"maturity": "1m"}}
 WEIGHTED = {"name": "weighted", "metric": "WeightedAccuracy"}
 STEPS = [{"mirror": {"percent": 100}}, {"pause": {}}, {"setWeight": 50}, {"pause": {}}]

@@ -13,11 +13,12 @@ from sluice_kube.resources import (
     SELDON_SERVER,
     STATEFUL_SET,
 )
-from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES, find_capacity
+from sluice_operator.backend.seldon.server_capacity import find_capacity
 from sluice_operator.backend.seldon.version import V1, V2
 from support.messages import assert_message
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld
 
+KEEPS_ROUTES = "StatefulSetOrDeploymentReady"
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 PREPARING = DesiredTraffic(stable=ONE, candidate=TWO, epoch=2)
 

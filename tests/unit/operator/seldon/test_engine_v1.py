@@ -7,7 +7,7 @@ from sluice_core.api.v1alpha1 import Backend, Ingress
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
-from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_DEPLOYMENT, VIRTUAL_SERVICE
+from sluice_kube.resources import SELDON_DEPLOYMENT, VIRTUAL_SERVICE
 from sluice_operator.backend.seldon.version import V1
 from sluice_operator.backend.target import LedgerToken
 from support.messages import assert_message, raises
@@ -401,7 +401,7 @@ def test_a_stale_write_conflicts_and_an_older_epoch_is_rejected(adopted):
     with raises(ConflictError, "StaleTrafficUpdate", 2):
         adopted.engine().route(DEPLOYMENT, PREPARING)
     annotations = adopted.body(SELDON_DEPLOYMENT)["metadata"]["annotations"]
-    assert annotations[EPOCH_ANNOTATION] == "3"
+    assert annotations["sluice.dev/epoch"] == "3"
 
 
 def test_ambassador_is_rejected_where_it_would_split_traffic_evenly():

@@ -6,17 +6,12 @@ import pytest
 from sluice_core.api.v1alpha1 import Backend
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
-from sluice_kube.resources import (
-    DEPLOYMENT_LABEL,
-    EPOCH_ANNOTATION,
-    SELDON_EXPERIMENT,
-    SELDON_MODEL,
-)
-from sluice_operator.backend.objects import UNUSED_ANNOTATION
+from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_EXPERIMENT, SELDON_MODEL
 from support.messages import assert_message, raises
 from support.seldon.states import Manner
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, only
 
+UNUSED_ANNOTATION = "sluice.dev/unused-since"
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 
 
@@ -269,7 +264,7 @@ def test_a_newer_epoch_fences_even_before_its_traffic_can_be_applied(adopted):
     adopted.run(DesiredTraffic(stable=ONE, candidate=TWO, epoch=2), turns=1)
     adopted.route(DesiredTraffic(stable=ONE, candidate=TWO, weight=10, epoch=3))
     annotations = adopted.body(SELDON_EXPERIMENT)["metadata"]["annotations"]
-    assert annotations[EPOCH_ANNOTATION] == "3"
+    assert annotations["sluice.dev/epoch"] == "3"
     assert candidates(adopted) == {DEPLOYMENT: 0, ONE.name: 100}
 
 

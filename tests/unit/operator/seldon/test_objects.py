@@ -1,6 +1,6 @@
 """Which fields of an object Sluice owns, and how they are patched."""
 
-from sluice_kube.resources import EPOCH_ANNOTATION, SELDON_MODEL
+from sluice_kube.resources import SELDON_MODEL
 from sluice_operator.backend.objects import (
     DesiredObject,
     epoch_of,
@@ -55,12 +55,12 @@ def test_our_stale_annotations_are_removed_and_foreign_ones_kept():
     body["metadata"]["annotations"]["team"] = "growth"
     after = patched_object(body, manifest(), PLACE)
     assert after is not None
-    assert after["metadata"]["annotations"] == {"team": "growth", EPOCH_ANNOTATION: "1"}
+    assert after["metadata"]["annotations"] == {"team": "growth", "sluice.dev/epoch": "1"}
 
 
 def test_a_malformed_epoch_is_treated_as_missing():
     body = new_object(manifest(), PLACE)
-    body["metadata"]["annotations"][EPOCH_ANNOTATION] = "yesterday"
+    body["metadata"]["annotations"]["sluice.dev/epoch"] = "yesterday"
     assert epoch_of(body) == -1
 
 

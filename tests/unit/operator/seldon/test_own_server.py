@@ -7,11 +7,10 @@ from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.governance import compute_policy_digest
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER, VOLUME_CLAIM
-from sluice_operator.backend.seldon.prune import SERVER_FINALIZER
-from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES
 from support.local.simulated import wanted
 from support.seldon.world import DEPLOYMENT, NAMESPACE, ONE, TWO, SeldonWorld, revision
 
+KEEPS_ROUTES = "StatefulSetOrDeploymentReady"
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 
 
@@ -105,7 +104,7 @@ def test_a_server_whose_status_still_counts_a_model_is_released(stable):
     world = SeldonWorld(backend=Backend(isolation=Isolation.SERVER))
     world.run(ADOPTED)
     world.run(DesiredTraffic(stable=ONE, candidate=TWO, weight=10, epoch=2))
-    held = [SERVER_FINALIZER, "example.com/audit"]
+    held = ["seldon.server.finalizer", "example.com/audit"]
     world.cluster.set_finalizers(SELDON_SERVER, world.body(SELDON_SERVER, TWO.name), held)
     world.cluster.paint(SELDON_SERVER, NAMESPACE, TWO.name, {"loadedModels": 1})
     world.watch()

@@ -6,7 +6,7 @@ import pytest
 from sluice_core.api.v1alpha1 import Backend, Isolation
 from sluice_core.types import DesiredTraffic
 from sluice_kube.resources import SELDON_MODEL, SELDON_SERVER
-from sluice_operator.backend.seldon.server_capacity import KEEPS_ROUTES, find_capacity
+from sluice_operator.backend.seldon.server_capacity import find_capacity
 from support.messages import assert_message
 from support.seldon.states import Manner
 from support.seldon.world import (
@@ -20,6 +20,7 @@ from support.seldon.world import (
     revision,
 )
 
+KEEPS_ROUTES = "StatefulSetOrDeploymentReady"
 ADOPTED = DesiredTraffic(stable=ONE, epoch=1)
 NEWER, OLDER = KEEPS_ROUTES, "StatefulSetReady"
 

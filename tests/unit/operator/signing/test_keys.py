@@ -7,7 +7,7 @@ from cryptography.hazmat.primitives import serialization as formats
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from securesystemslib.dsse import Envelope as TheirEnvelope
 from securesystemslib.signer import CryptoSigner, SSlibKey
-from sluice_core.signing.envelope import PAYLOAD_TYPE, Signer
+from sluice_core.signing.envelope import Signer
 from sluice_core.signing.keys import PrivateKey, SigningError
 from sluice_core.signing.stage import parse_statement
 from support.messages import raises
@@ -52,7 +52,7 @@ def test_securesystemslib_verifies_our_envelope(curve):
 
 def test_we_verify_the_envelope_of_securesystemslib():
     payload = parse_statement(attest_stage(DIGEST, KEY).content).envelope.payload
-    theirs = TheirEnvelope(payload, PAYLOAD_TYPE, {})
+    theirs = TheirEnvelope(payload, "application/vnd.in-toto+json", {})
     theirs.sign(CryptoSigner(KEY.native))
     signer = Signer(name="staging", key=KEY.public)
     parsed = parse_statement(json.dumps(theirs.to_dict()))

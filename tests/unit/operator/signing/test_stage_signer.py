@@ -9,7 +9,6 @@ from sluice_core.signing.envelope import Signer
 from sluice_core.signing.stage import VALIDITY, parse_statement
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_RUN
-from sluice_operator.local_mode.home import NAMESPACE
 from sluice_operator.rollout.revision import run_name
 from support.local import paired
 from support.local.simulated import FAILING, NAME, wanted
@@ -32,7 +31,7 @@ def canary(*steps):
 
 
 def read_run(stage, attempt):
-    return stage.home.objects.get(ROLLOUT_RUN, NAMESPACE, run_name(NAME, attempt))
+    return stage.home.objects.get(ROLLOUT_RUN, "default", run_name(NAME, attempt))
 
 
 @pytest.mark.slow

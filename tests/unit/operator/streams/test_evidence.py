@@ -19,7 +19,7 @@ from sluice_judge.update import update
 from sluice_judge.verdict import explain
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.evidence.by_user import EvidenceByUser
-from sluice_operator.evidence.envoy import LAUNCH, EnvoyStats, window_from_stats
+from sluice_operator.evidence.envoy import EnvoyStats, window_from_stats
 from sluice_operator.gateway.users import EDGES_MS
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.streams.combined import CombinedEvidence
@@ -27,6 +27,7 @@ from sluice_operator.streams.evidence import RecordEvidence
 from sluice_operator.streams.report import MAX_ABSENT, Reading
 from support.operator.stream_process import StreamProcess
 
+LAUNCH = "cluster_manager.cds.version_text"
 STABLE, CANDIDATE, ROLLOUT = "m-old", "m-new", "m-new_2"
 NOW = 5000.0
 NOTHING = Arm(total=0, bad=0)

@@ -2,8 +2,8 @@
 
 from sluice_core.api.serving import Stream
 from sluice_kube.resources import DEPLOYMENT, POD
-from sluice_operator.kube.rbac import POD_TEMPLATE, STREAM_TEMPLATE
-from sluice_operator.streams.workload import CONTAINER, ClusterStreams
+from sluice_operator.kube.rbac import POD_TEMPLATE
+from sluice_operator.streams.workload import ClusterStreams
 from support.kube.memory_api_server import MemoryApiServer
 
 BODY = {"metadata": {"namespace": "shop", "name": "churn", "uid": "1"}}
@@ -11,8 +11,8 @@ STREAM = Stream(brokers="kafka://a.invalid:9092", labels="labels")
 
 
 def test_the_metrics_port_is_found_behind_an_injected_proxy() -> None:
-    cluster, own = MemoryApiServer(), {"name": CONTAINER, "ports": [{"containerPort": 8080}]}
-    metadata = {"namespace": "shop", "name": STREAM_TEMPLATE}
+    cluster, own = MemoryApiServer(), {"name": "streams", "ports": [{"containerPort": 8080}]}
+    metadata = {"namespace": "shop", "name": "sluice-streams"}
     template = {"spec": {"containers": [own]}}
     cluster.create(POD_TEMPLATE, {"metadata": metadata, "template": template})
     runner = ClusterStreams(cluster)

@@ -14,7 +14,6 @@ from sluice_components.evaluate.champion import load_champion
 from sluice_package.environment.requirements import Requirements
 from sluice_package.environment.store import find_interpreter, name_interpreter
 from sluice_package.errors import PackageError
-from sluice_package.layout import CHECK
 from sluice_package.model_loader import load_model
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import NoAnswerError, load_predictor
@@ -28,6 +27,7 @@ from support.data.archives import extract_archive
 from support.house import ROOT
 from support.models.environments import CRASH, HANG, import_package, make_interpreter
 
+CHECK = "check.json"
 pytestmark = pytest.mark.slow
 
 
