@@ -49,7 +49,6 @@ def test_the_evaluation_report_is_accessible_and_gives_the_reason_for_a_refusal(
     with open_page(browser, file.as_uri()) as page:
         expect(page.locator("#conclusion")).to_contain_text("not accepted")
         expect(page.locator("#conclusion")).to_contain_text("0.99")
-        assert (
-            page.evaluate("[...document.images].map((one) => one.naturalWidth > 0)") == [True] * 2
-        )
+        expect(page.locator(".matrix td")).to_have_count(4)
+        expect(page.locator(".spans circle")).to_have_count(len(found.slices[0].groups))
         check_page(page, "evaluation-report")

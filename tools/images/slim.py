@@ -1,6 +1,6 @@
 """Remove what an image never uses from a virtual environment, and compile the rest to bytecode.
 
-Usage: slim.py ENVIRONMENT [PATTERN...]. Each pattern names further files to remove.
+Usage: slim.py ENVIRONMENT
 
 Distributions from earlier layers are not touched, because a changed file would be stored twice.
 """
@@ -12,7 +12,6 @@ import re
 import struct
 import sys
 import warnings
-from collections.abc import Sequence
 from pathlib import Path
 
 UNUSED = (
@@ -38,21 +37,21 @@ ELF_64_BIT_LITTLE_ENDIAN = b"\x7fELF\x02\x01"
 MIN_STRIPPED_BYTES = 100_000
 
 
-def main(environment: str, *patterns: str) -> None:
+def main(environment: str) -> None:
     """Slim and compile the distributions that were installed since the last call."""
     (site,) = Path(environment).glob("lib/python*/site-packages")
     for metadata in sorted(site.glob("*.dist-info")):
         if not (metadata / MARKER).exists():
-            slim_distribution(metadata, (*UNUSED, *patterns))
+            slim_distribution(metadata)
     warnings.simplefilter("ignore")
     # errors are ignored, because some libraries contain files that are not valid Python
     compileall.compile_dir(site, quiet=2, workers=0)
 
 
-def slim_distribution(metadata: Path, patterns: Sequence[str]) -> None:
+def slim_distribution(metadata: Path) -> None:
     """Remove a distribution's unused files and debug symbols, and update its list of files."""
     site, record = metadata.parent, metadata / "RECORD"
-    unused = re.compile("|".join(fnmatch.translate(pattern) for pattern in patterns))
+    unused = re.compile("|".join(fnmatch.translate(pattern) for pattern in UNUSED))
     kept = []
     for name, digest, size in csv.reader(record.read_text(encoding="utf-8").splitlines()):
         if unused.match(name) and ".dist-info/" not in name:  # licences always stay

@@ -11,7 +11,6 @@ import mlflow
 import pandas as pd
 import python_calamine
 import xgboost
-from matplotlib.figure import Figure
 from pyarrow import dataset, fs
 from sklearn.datasets import load_diabetes
 
@@ -35,11 +34,8 @@ avro.seek(0)
 results["avro"] = pd.DataFrame(list(fastavro.reader(avro))).equals(rows[["age"]])
 results["excel"] = hasattr(python_calamine, "CalamineWorkbook")
 
-figure = Figure(layout="constrained")
-figure.subplots().scatter(rows["bmi"], target)
 with mlflow.start_run() as run:
-    mlflow.log_figure(figure, "plot.png")
-image = mlflow.artifacts.load_image(f"{run.info.artifact_uri}/plot.png")
-results["mlflow"] = image.size == (640, 480)
+    mlflow.log_text("checked", "note.txt")
+results["mlflow"] = mlflow.artifacts.load_text(f"{run.info.artifact_uri}/note.txt") == "checked"
 
 print(json.dumps(results))  # noqa: T201 - the test reads it from the log

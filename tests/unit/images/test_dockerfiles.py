@@ -17,7 +17,7 @@ NAMES = {
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["sluice"]["version"]
 MOUNTS = re.compile(r"(--mount=\S+ )*")
 ALLOWED_COMMAND = re.compile(
-    r"((UV_PROJECT_ENVIRONMENT|UNUSED_FILES)=\S+ )?/uv/sync [^;&|]*"
+    r"(UV_PROJECT_ENVIRONMENT=\S+ )?/uv/sync [^;&|]*"
     r"|(install --directory|ln -s) [^;&|]*"
 )
 each_dockerfile = pytest.mark.parametrize("path", paths(), ids=name_of)

@@ -19,16 +19,16 @@ def install(environment: Path, name: str, files: dict[str, bytes]) -> None:
         (environment / SITE / path).write_bytes(content)
 
 
-def slim(environment: Path, *patterns: str) -> None:
+def slim(environment: Path) -> None:
     script = ROOT / "tools" / "images" / "slim.py"
-    subprocess.run([sys.executable, "-S", script, environment, *patterns], check=True)
+    subprocess.run([sys.executable, "-S", script, environment], check=True)
 
 
 def test_unused_files_are_removed_from_the_disk_and_the_record(tmp_path: Path) -> None:
     kept = {"a/__init__.py", "a/tests.py", "a/testing/x.py", "a-1.dist-info/licenses/notice.h"}
-    unused = {"a/tests/data/x.csv", "a/include/x.h", "a/_fast.pyx", "a/ui/main.js"}
+    unused = {"a/tests/data/x.csv", "a/include/x.h", "a/_fast.pyx"}
     install(tmp_path, "a", dict.fromkeys(kept | unused, b""))
-    slim(tmp_path, "a/ui/*")
+    slim(tmp_path)
     site = tmp_path / SITE
     listed = {str(file) for file in Distribution.at(site / "a-1.dist-info").files or []}
     assert listed == kept | {"a-1.dist-info/RECORD", "a-1.dist-info/SLIMMED"}

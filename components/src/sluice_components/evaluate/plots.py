@@ -1,19 +1,13 @@
-"""The plots of the evaluation report, as SVG. The output is deterministic."""
+"""The charts of the evaluation report."""
 
-import base64
-import io
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+import math
+from collections.abc import Sequence
 from datetime import UTC, datetime, time
-from typing import Any, Final
+from typing import Final
 
-import matplotlib as mpl
 import numpy as np
-from matplotlib.backends.backend_svg import FigureCanvasSVG
-from matplotlib.figure import Figure
-from matplotlib.layout_engine import ConstrainedLayoutEngine
 from sluice_package.history import History
-from sluice_ui.charts import Bars, BarSeries, Chart, Colour, Line, Rule
+from sluice_ui.charts import Band, Bars, BarSeries, Chart, Colour, Intervals, Line, Matrix, Rule
 from sluice_ui.formats import capitalize, format_number
 
 from sluice_components.evaluate.curves import select_weakest
@@ -26,177 +20,76 @@ from sluice_components.evaluation_report import (
     Slice,
 )
 
-INK: Final = "#1f2937"
-FAINT: Final = "#9ca3af"
-COLOURS: Final = ("#2563eb", "#d97706")
-MOST_CLASSES_IN_CELLS: Final = 12
+MOST_CLASSES_IN_MATRIX: Final = 12
 LONGEST_LABEL: Final = 32
-"""The maximum label length in characters. Longer labels would crowd out the plot."""
-LETTER_INCHES: Final = 0.08
-LINE_INCHES: Final = 0.17
-LARGEST_POINT: Final = 60.0
-"""Area in square points."""
-SVG_DPI: Final = 72
-"""The resolution at which the SVG backend measures text."""
-STYLE: Final = {
-    "svg.fonttype": "none",  # text stays text: small, sharp and searchable
-    "svg.hashsalt": "sluice",
-    "text.parse_math": False,  # do not render a class named $a$ as a formula
-    "font.family": "sans-serif",
-    "font.size": 10,
-    "axes.edgecolor": FAINT,
-    "axes.labelcolor": INK,
-    "axes.spines.top": False,
-    "axes.spines.right": False,
-    "text.color": INK,
-    "xtick.color": INK,
-    "ytick.color": INK,
-}
-
+"""The maximum label length in characters. Longer labels would crowd out a matrix."""
 MOST_BARS: Final = 20
 _COLOURS: Final[tuple[Colour, ...]] = ("candidate", "warn", "stable")
 """Each is used for one solid and one dashed curve."""
 
 
-@dataclass(frozen=True, slots=True)
-class Picture:
-    """A plot that the report shows as an image, on white in both colour schemes."""
-
-    title: str
-    description: str
-    svg: str
-
-    @property
-    def address(self) -> str:
-        """The image as a data URL, which keeps its styles and IDs apart from those of the page."""
-        return f"data:image/svg+xml;base64,{base64.b64encode(self.svg.encode()).decode()}"
-
-
-def confusion_plot(classes: Sequence[str], table: Sequence[Sequence[int]]) -> str:
-    """Plot the confusion matrix, coloured by the share of each true class."""
-    counts = np.asarray(table, dtype=float)
-    shares = counts / np.maximum(counts.sum(axis=1, keepdims=True), 1)
-    labels = [_shorten(name) for name in classes]
-    label_inches = LETTER_INCHES * max(map(len, labels))
-    side = max(3.4, LINE_INCHES * len(classes))
-    upright = label_inches > side / len(classes)
-
-    def draw(axes: Any) -> None:
-        axes.imshow(shares, cmap="Blues", vmin=0, vmax=1)
-        places = range(len(classes))
-        axes.set_xticks(places, labels, rotation=90 if upright else 0)
-        axes.set_yticks(places, labels)
-        axes.set(xlabel="predicted", ylabel="actual")
-        if len(classes) <= MOST_CLASSES_IN_CELLS:
-            _write_cells(axes, counts, shares)
-
-    height = side + 0.6 + (label_inches if upright else 0)
-    return _render_svg(draw, width=side + 0.6 + label_inches, height=height)
+def chart_confusion(classes: Sequence[str], table: Sequence[Sequence[int]]) -> Matrix | Bars:
+    """Return the confusion matrix, or its most frequent errors if it has too many classes."""
+    counts, labels = np.array(table), [_shorten(name) for name in classes]
+    correct = f"{counts.trace():,} of {counts.sum():,} rows are correct"
+    if len(classes) <= MOST_CLASSES_IN_MATRIX:
+        heading = "Actual \N{DOWNWARDS ARROW} Predicted \N{RIGHTWARDS ARROW}"
+        title = f"Confusion matrix: {correct}"
+        return Matrix(title=title, heading=heading, labels=labels, counts=table)
+    np.fill_diagonal(counts, 0)
+    cells = sorted(map(tuple, np.argwhere(counts)), key=lambda cell: -counts[cell])[:MOST_BARS]
+    return Bars(
+        title=f"Most frequent errors: {correct}",
+        heading="Actual \N{RIGHTWARDS ARROW} predicted",
+        labels=[f"{labels[row]} \N{RIGHTWARDS ARROW} {labels[column]}" for row, column in cells],
+        series=[BarSeries(label="Rows", values=[int(counts[cell]) for cell in cells])],
+    )
 
 
-def actual_plot(points: Points) -> str:
-    """Plot actual against predicted values. The diagonal is ideal."""
-
-    def draw(axes: Any) -> None:
-        ends = [max(min(points.x), min(points.y)), min(max(points.x), max(points.y))]
-        axes.plot(ends, ends, color=FAINT, linestyle=":", label="ideal")
-        _scatter(axes, points)
-        axes.set(xlabel="predicted", ylabel="actual")
-        axes.legend(frameon=False, loc="upper left", fontsize=8)
-
-    return _render_svg(draw, width=4.4, height=4.0)
+def chart_actual(points: Points) -> Chart:
+    """Return actual against predicted values. The diagonal is ideal."""
+    ends = (max(min(points.x), min(points.y)), min(max(points.x), max(points.y)))
+    ideal = Line(label="Ideal", points=[(at, at) for at in ends], colour="muted", is_dashed=True)
+    lines = [_scatter("Actual", points), ideal]
+    return Chart(
+        title="Predicted and actual", lines=lines, format_x=format_number, x_label="Predicted"
+    )
 
 
-def residual_plot(points: Points, margin: float | None) -> str:
-    """Plot the residuals, with the margin of the prediction interval if there is one."""
-
-    def draw(axes: Any) -> None:
-        axes.axhline(0, color=FAINT, linestyle=":")
-        if margin is not None:
-            axes.axhspan(-margin, margin, color=COLOURS[1], alpha=0.12, label="prediction interval")
-            axes.legend(frameon=False, loc="upper left", fontsize=8)
-        _scatter(axes, points)
-        axes.set(xlabel="predicted", ylabel="actual \N{MINUS SIGN} predicted")
-
-    return _render_svg(draw, width=4.4, height=4.0)
-
-
-def _scatter(axes: Any, points: Points) -> None:
-    """Draw the points, sized by their row counts."""
-    rows = np.asarray(points.rows, dtype=float)
-    size = 6 + LARGEST_POINT * (rows - 1) / max(rows.max(), 10)
-    axes.scatter(points.x, points.y, s=size, color=COLOURS[0], alpha=0.6, linewidths=0)
+def chart_residuals(points: Points, margin: float | None) -> Chart:
+    """Return the residuals, with the margin of the prediction interval if there is one."""
+    ends = [(at, -margin, margin) for at in (min(points.x), max(points.x)) if margin is not None]
+    return Chart(
+        title="Residuals",
+        lines=[_scatter("Actual \N{MINUS SIGN} predicted", points)],
+        bands=[Band(label="Prediction interval", points=ends, colour="warn")] if ends else [],
+        levels=[Rule(label="No error", at=0)],
+        format_x=format_number,
+        x_label="Predicted",
+    )
 
 
-def slice_plot(part: Slice, overall: float) -> str:
-    """Plot each group's score with its 95% interval, next to the overall score."""
-    groups = part.groups[::-1]
-    scores = [group.score for group in groups]
-
-    def draw(axes: Any) -> None:
-        values = np.asarray([score.value for score in scores])
-        low = values - [score.low for score in scores]
-        high = [score.high for score in scores] - values
-        names = [f"{_shorten(group.value)}  ({group.rows})" for group in groups]
-        spread = np.maximum([low, high], 0)
-        places = range(len(groups))
-        axes.errorbar(values, places, xerr=spread, fmt="o", color=COLOURS[0], ecolor=FAINT)
-        axes.set_yticks(places, names)
-        axes.axvline(overall, color=COLOURS[1], linestyle=":")
-        what = scores[0].name.replace("_", " ")
-        axes.set(xlabel=f"{what} with 95% interval; dotted line: all rows")
-        axes.margins(y=0.5 / max(len(groups), 1))
-
-    return _render_svg(draw, width=5.6, height=1.1 + 0.28 * len(groups))
+def _scatter(label: str, points: Points) -> Line:
+    """Return the points, with an area that grows with their row counts."""
+    most = max(10, *points.rows)
+    radii = [round(math.sqrt(3 + 27 * (rows - 1) / most), 1) for rows in points.rows]
+    return Line(label=label, points=list(zip(points.x, points.y, strict=True)), radii=radii)
 
 
-def draw_pictures(found: Evaluation) -> list[Picture]:
-    """Return every plot that applies to this evaluation, except those of slices."""
-    pictures = []
-    if found.actual:
-        text = "Actual against predicted values"
-        pictures.append(Picture("Predicted and actual", text, actual_plot(found.actual)))
-    if found.residuals:
-        margin = found.interval.margin if found.interval and not found.interval.power else None
-        svg = residual_plot(found.residuals, margin)
-        pictures.append(Picture("Residuals", "Errors against predicted values", svg))
-    if found.classes:
-        correct = sum(row[index] for index, row in enumerate(found.confusion))
-        text = f"Actual against predicted classes: {correct:,} of {found.rows:,} rows are correct"
-        svg = confusion_plot(found.classes, found.confusion)
-        pictures.append(Picture("Confusion matrix", text, svg))
-    return pictures
+def chart_slice(part: Slice, overall: float) -> Intervals:
+    """Return each group's score with its 95% interval, next to the overall score."""
+    return Intervals(
+        title=part.column,
+        heading=f"{capitalize(part.groups[0].score.name.replace('_', ' '))} with 95% interval",
+        rows=[(one.value, one.score.value, one.score.low, one.score.high) for one in part.groups],
+        mark=Rule(label="All rows", at=overall, colour="warn"),
+    )
 
 
 def _shorten(name: str) -> str:
     """Shorten a long name in the middle, because names often differ at only one end."""
     half = LONGEST_LABEL // 2
     return name if len(name) <= LONGEST_LABEL else f"{name[: half - 1]}…{name[-half:]}"
-
-
-def _write_cells(axes: Any, counts: Any, shares: Any) -> None:
-    for (row, column), count in np.ndenumerate(counts):
-        share = shares[row, column]
-        colour = "white" if share > 0.5 else INK  # noqa: PLR2004 - half of the colour scale
-        text = (
-            f"{int(count):,}\n{share:.0%}"
-            if len(counts) <= MOST_CLASSES_IN_CELLS / 2
-            else int(count)
-        )
-        axes.text(column, row, text, ha="center", va="center", color=colour, fontsize=9)
-
-
-def _render_svg(draw: Callable[[Any], None], *, width: float, height: float) -> str:
-    with mpl.rc_context(STYLE):
-        figure = Figure(figsize=(width, height), dpi=SVG_DPI)
-        FigureCanvasSVG(figure)
-        draw(figure.add_subplot())
-        # With a layout engine on the figure, `savefig` would draw everything twice.
-        ConstrainedLayoutEngine().execute(figure)
-        text = io.StringIO()
-        figure.savefig(text, format="svg", metadata={"Date": None}, transparent=True)
-    svg = text.getvalue()
-    return svg[svg.index("<svg") :]
 
 
 def chart_roc(curves: Sequence[RocCurve]) -> Chart:
@@ -292,9 +185,13 @@ def chart_history(history: History) -> Chart:
     return Chart(title=f"{capitalize(history.metric)} after each origin", lines=lines)
 
 
-def list_charts(found: Evaluation) -> list[Chart | Bars]:
-    """Return every chart that applies to an evaluation."""
+def list_charts(found: Evaluation) -> list[Chart | Bars | Matrix]:
+    """Return every chart that applies to an evaluation, except those of slices."""
+    margin = found.interval.margin if found.interval and not found.interval.power else None
     return [
+        *([chart_actual(found.actual)] if found.actual else []),
+        *([chart_residuals(found.residuals, margin)] if found.residuals else []),
+        *([chart_confusion(found.classes, found.confusion)] if found.classes else []),
         *([chart_thresholds(found)] if found.thresholds else []),
         *([chart_roc(found.roc)] if found.roc else []),
         *([chart_calibration(found.calibration)] if found.calibration else []),

@@ -3,16 +3,11 @@
 import re
 from collections.abc import Mapping, Sequence
 
+from sluice_ui.charts import Intervals
 from sluice_ui.environment import load_environment
 from sluice_ui.formats import capitalize
 
-from sluice_components.evaluate.plots import (
-    Picture,
-    chart_history,
-    draw_pictures,
-    list_charts,
-    slice_plot,
-)
+from sluice_components.evaluate.plots import chart_history, chart_slice, list_charts
 from sluice_components.evaluate.slices import LEAST_ROWS
 from sluice_components.evaluation_report import (
     ChampionResult,
@@ -45,7 +40,6 @@ def html_report(found: Evaluation, title: str) -> str:
         champion_state=_name_champion_state(found.champion),
         metrics=tabulate_metrics(found),
         details=_class_table(found) if found.classes else _interval_table(found),
-        pictures=draw_pictures(found),
         charts=list_charts(found),
         history=chart_history(found.history) if found.history and found.history.origins else None,
         slices={
@@ -166,7 +160,7 @@ def _interval_table(found: Evaluation) -> Table | None:
     return ("prediction interval", "value"), facts
 
 
-def _slice(part: Slice, overall: Mapping[str, float]) -> tuple[Picture, Table]:
+def _slice(part: Slice, overall: Mapping[str, float]) -> tuple[Intervals, Table]:
     score = part.groups[0].score.name
     names = sorted({name for group in part.groups for name in group.metrics})
     header = ("value", "rows", *(name.replace("_", " ") for name in (score, *names)))
@@ -180,8 +174,7 @@ def _slice(part: Slice, overall: Mapping[str, float]) -> tuple[Picture, Table]:
         for group in part.groups
     ]
     gap = ("largest gap", "", *(format_metric(part.gaps.get(name)) for name in (score, *names)))
-    text = f"The {score.replace('_', ' ')} of each group. The table below has the values."
-    return Picture(part.column, text, slice_plot(part, overall[score])), (header, [*rows, gap])
+    return chart_slice(part, overall[score]), (header, [*rows, gap])
 
 
 def _sentence(text: str) -> str:

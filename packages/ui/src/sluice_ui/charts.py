@@ -1,4 +1,4 @@
-"""Line charts and bars as SVG, each with a table of its values.
+"""Charts as SVG and HTML, each with a table of its values.
 
 Text keeps its size at any width, because only the inner drawing of a chart is stretched.
 """
@@ -108,6 +108,8 @@ class Line:
     is_stepped: bool = False
     is_dashed: bool = False
     has_dots: bool = False
+    radii: Sequence[float] = ()
+    """The radius of each point in pixels. It makes a scatter plot, whose points have no order."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -211,8 +213,41 @@ class Bars:
         return _render_macro("bars", bars=self, longest=scale.high)
 
 
-def _trace_line(line: Line, x: Scale, y: Scale) -> tuple[str, list[tuple[float, float]]]:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Intervals:
+    """Estimates with their intervals, as a table with one row for each label."""
+
+    title: str
+    heading: str
+    rows: Sequence[tuple[str, float, float, float]]
+    """Each label with its estimate, lower bound and upper bound."""
+    mark: Rule
+
+    def __html__(self) -> str:
+        """Render the table."""
+        x = Scale.fit([self.mark.at, *(value for row in self.rows for value in row[1:])], 0.03)
+        return _render_macro("intervals", chart=self, x=x, format_value=format_number)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Matrix:
+    """A square table of counts. A cell's shade shows its share of the row."""
+
+    title: str
+    heading: str
+    labels: Sequence[str]
+    counts: Sequence[Sequence[int]]
+
+    def __html__(self) -> str:
+        """Render the table."""
+        return _render_macro("matrix", chart=self)
+
+
+def _trace_line(line: Line, x: Scale, y: Scale) -> tuple[str, list[tuple[float, float, float]]]:
     """Return a line's path, and its dots. A point between two gaps is always a dot."""
+    if line.radii:
+        points = zip(line.points, line.radii, strict=True)
+        return "", [(x.place(at), _flip(y, v), r) for (at, v), r in points if v is not None]
     path, dots = [], []
     for run in _list_runs(line.points):
         placed = [(x.place(at), _flip(y, value)) for at, value in run]
@@ -220,7 +255,7 @@ def _trace_line(line: Line, x: Scale, y: Scale) -> tuple[str, list[tuple[float, 
         joint = "H{} V{}" if line.is_stepped else "L{} {}"
         path.append("M{} {}".format(*placed[0]))
         path += [joint.format(*point) for last, point in pairwise(placed) if point != last]
-    return "".join(path), [dot for dot in dots if 0 <= dot[1] <= 100]  # noqa: PLR2004 - percent
+    return "".join(path), [(*dot, 3) for dot in dots if 0 <= dot[1] <= 100]  # noqa: PLR2004 - %
 
 
 def _trace_band(band: Band, x: Scale, y: Scale) -> str:

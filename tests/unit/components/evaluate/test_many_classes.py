@@ -7,7 +7,7 @@ from sklearn.linear_model import RidgeClassifier
 from sklearn.naive_bayes import GaussianNB
 from sluice_components.evaluate.curves import roc_curves
 from sluice_components.evaluate.leakage_hints import check_leakage
-from sluice_components.evaluate.plots import chart_importances, chart_roc, confusion_plot
+from sluice_components.evaluate.plots import chart_confusion, chart_importances, chart_roc
 from sluice_components.evaluation_report import CheckState, Importance
 from sluice_components.holdout_predictions import predict_again, predict_holdout, rank_again
 from sluice_components.project.checks import LeakageCheck
@@ -35,11 +35,18 @@ def test_the_weakest_classes_are_plotted_regardless_of_their_position():
     assert_message("\n".join([chart.title, *(line.label for line in chart.lines)]), 6, "kind 39")
 
 
-@pytest.mark.filterwarnings("error::UserWarning")  # matplotlib warns when the axes have no room
+def test_the_most_frequent_errors_replace_a_large_confusion_matrix():
+    table = 30 * np.eye(40, dtype=int)
+    table[2, 1], table[39, 38] = 1, 9
+    chart = chart_confusion(CLASSES, table.tolist())
+    assert chart.labels == ["kind 39 → kind 38", "kind 02 → kind 01"]
+    assert [one.values for one in chart.series] == [[9, 1]]
+
+
 def test_long_names_leave_room_for_the_plot():
     names = [f"how much do you agree {'with this ' * 20}{number}" for number in range(3)]
     importances = [Importance(feature=name, mean=0.1, deviation=0) for name in names]
-    assert "how much do you…this with this 2" in confusion_plot(names, np.eye(3))
+    assert "how much do you…this with this 2" in chart_confusion(names, np.eye(3)).labels
     assert chart_importances(importances, "r2").labels == names  # a table wraps its labels
 
 

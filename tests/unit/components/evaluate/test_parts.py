@@ -7,7 +7,7 @@ from sklearn.inspection import permutation_importance
 from sluice_components.evaluate.acceptance import check_rule
 from sluice_components.evaluate.curves import calibration, class_reports, roc_curves
 from sluice_components.evaluate.importance import importances
-from sluice_components.evaluate.plots import confusion_plot
+from sluice_components.evaluate.plots import chart_confusion
 from sluice_components.evaluate.slices import MISSING, OTHER, slice_by
 from sluice_components.evaluation_report import wilson_interval
 from sluice_components.holdout_predictions import class_texts, find_classes, predict_holdout
@@ -141,7 +141,6 @@ def test_ranges_of_large_numbers_have_distinct_names():
     assert len(set(names)) == 4
 
 
-def test_a_class_that_looks_like_a_formula_is_drawn_as_text():
-    drawn = confusion_plot([r"$\frac$", "a$b$"], [[3, 1], [0, 4]])
-    assert r"$\frac$" in drawn
-    assert "a$b$" in drawn
+def test_a_class_that_looks_like_markup_is_drawn_as_text():
+    drawn = chart_confusion([r"$\frac$", "<b>", ">50K"], [[3, 1, 0], [0, 4, 0], [0] * 3]).__html__()
+    assert [drawn.count(name) for name in (r"$\frac$", "&lt;b&gt;", "&gt;50K")] == [2, 2, 2]
