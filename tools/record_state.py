@@ -75,7 +75,7 @@ def main() -> None:
 
 
 def _write_homes(folder: Path, scratch: Path) -> Any:
-    """Stop the rollout of version 3 in its shadow, and again when it waits for an approval."""
+    """Stop in a shadow, before an approval, and while the previous model scores requests."""
     laptop, found = shared.LabelledLaptop.at(scratch / "home"), {}
 
     def apply(version: str, **changes: Any) -> None:
@@ -99,6 +99,12 @@ def _write_homes(folder: Path, scratch: Path) -> Any:
     laptop.until(Phase.PROGRESSING).run(3).ask(ActionVerb.SKIP_STEP, "3")
     laptop.run(3).ask(ActionVerb.PAUSE, "3")
     stop("approval")
+    laptop.ask(ActionVerb.ABORT, "3")
+    laptop.until(Phase.ROLLED_BACK)
+    apply("4", gates=[QUALITY], strategy={"type": "Shadow", "steps": STEPS[:2]})
+    laptop.until(Phase.SHADOWING).run(2).label_pairs(range(100, 1100), "2", "4", 0.3)
+    laptop.until_stable("4")
+    stop("scoring")
     return found
 
 

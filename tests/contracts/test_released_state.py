@@ -1,6 +1,6 @@
-"""Everything that commit 093ff8c80 stored opens whole, and work continues from it.
+"""Everything that 0.4.0 (commit 093ff8c80) and 0.5.0 stored opens whole, and work continues from it.
 
-`tools/record_state.py` wrote the archive. Never record it again to make these tests pass.
+`tools/record_state.py` wrote the archives. Never record one again to make these tests pass.
 """
 
 import json
@@ -41,10 +41,15 @@ from support.local.simulated import HEALTHY, NAME, uri
 from support.stored_state import LabelledLaptop, list_losses, open_sqlite, read_ledger
 
 
+@pytest.fixture(params=["093ff8c80", "0.5.0"])
+def release(request):
+    return request.param
+
+
 @pytest.fixture
-def expected(tmp_path):
+def expected(tmp_path, release):
     """Extract the archive, and return what the release read from each of its folders."""
-    extract_archive(Path(__file__).with_name("earlier") / "state-093ff8c80.tar.xz", tmp_path)
+    extract_archive(Path(__file__).with_name("earlier") / f"state-{release}.tar.xz", tmp_path)
     return json.loads((tmp_path / "expected.json").read_text())
 
 
@@ -63,17 +68,20 @@ def check_record(laptop, attempt):
     return record
 
 
-def test_a_shadow_keeps_its_evidence_and_its_record_continues(tmp_path, expected, monkeypatch):
+def test_a_shadow_keeps_its_evidence_and_its_record_continues(
+    tmp_path, release, expected, monkeypatch
+):
     laptop = upgrade(tmp_path / "homes/shadow", expected["homes"]["shadow"])
     assert laptop.status.gates["quality"].evidence.samples == 40
     laptop.label_pairs(range(40, 500), "2", "3", 0.8)
     laptop.until(Phase.ROLLED_BACK, within=30).run(4)
-    assert [check_record(laptop, one).confirmed for one in (1, 2)] == [0, 0]
+    is_first = release == "093ff8c80"  # its records have neither results nor a hash chain
+    assert [check_record(laptop, one).confirmed == 0 for one in (1, 2)] == [is_first] * 2
     record = check_record(laptop, 3)
-    assert len({one.seen.rules for one in record.replay}) == 2
+    assert {one.seen.rules for one in record.replay} == {6 if is_first else 7, CURRENT_RULES}
     assert record.confirmed == len(record.replay)
     monkeypatch.setattr("sluice_operator.rollout.replay.CURRENT_RULES", CURRENT_RULES + 1)
-    assert {one.recorded is None for one in check_record(laptop, 3).replay} == {True, False}
+    assert {one.recorded is None for one in check_record(laptop, 3).replay} == {is_first, False}
 
 
 def test_a_paused_canary_keeps_its_holds_waivers_and_undo_target(tmp_path, expected):
@@ -89,9 +97,20 @@ def test_a_paused_canary_keeps_its_holds_waivers_and_undo_target(tmp_path, expec
     check_record(laptop, 3)
 
 
+@pytest.mark.parametrize("release", ["0.5.0"])
+def test_late_harm_undoes_a_stored_promotion_and_a_rejection_lasts(tmp_path, expected):
+    laptop = upgrade(tmp_path / "homes/scoring", expected["homes"]["scoring"])
+    assert laptop.status.stable.uri == uri("4")
+    laptop.label_pairs(range(2000, 3000), "4", "2", 0.0)
+    assert laptop.run(60).status.stable.uri == uri("2")
+    assert laptop.wants("3").run(6).status.candidate is None
+    assert laptop.wants("5").run(6).status.candidate.uri == uri("5")
+
+
 def check_ledger(ledger, stored):
-    # This query now returns its rows, which `labelled` covers, instead of a test of them.
-    del stored["/v1/outcomes/fit"]["predictions"], stored["/v1/outcomes/fit"]["scores"]
+    # 0.4.0 returned a test of these rows. The query now returns the rows, which `labelled` covers.
+    for name in ("predictions", "scores"):
+        stored["/v1/outcomes/fit"].pop(name, None)
     assert list(list_losses(stored, read_ledger(ledger))) == []
     assert verify_log(export_pages(ledger), [ledger.get_checkpoint()]).problems == ()
     assert ledger.append_predictions([answered("new", subject=digest_user("user5"))]) == 0
@@ -159,9 +178,8 @@ def test_a_self_check_accepts_only_the_stored_predictions(package):
     assert error.value.code == "PredictionsChanged"
 
 
+@pytest.mark.parametrize("release", ["093ff8c80"])  # later ones keep the digests in the status
 def test_a_revision_stays_on_the_package_whose_digest_was_recorded(tmp_path, package):
-    if not (tmp_path / "environment/digests").exists():
-        pytest.skip("this release keeps the digests in the status")
     laptop = LabelledLaptop.at(tmp_path / "home").wants("1").until(Phase.HEALTHY)
     shutil.copytree(tmp_path / "environment/digests", laptop.home.root / "digests")
     migrate(laptop.home)  # as `sluice up` does
