@@ -1,5 +1,6 @@
 """The entry points. Ctrl-C exits quietly even while modules are still being imported."""
 
+import gc
 import os
 import shlex
 import sys
@@ -9,6 +10,8 @@ from pathlib import Path
 
 def main() -> None:
     """Run `sluice`."""
+    # By default, collections take a sixth of the import time and find almost nothing.
+    gc.set_threshold(50_000)
     try:
         from sluice_cli.main import main as run  # noqa: PLC0415 - takes a second to import
     except KeyboardInterrupt:

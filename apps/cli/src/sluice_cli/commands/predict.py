@@ -7,7 +7,6 @@ import typer
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 
 from sluice_cli.commands.ledger import LedgerOption
-from sluice_cli.imports import pause_garbage_collection
 from sluice_cli.options import (
     HostOption,
     ImageOption,
@@ -141,7 +140,6 @@ def predict(  # noqa: PLR0913 - each is an option of the command
     """
     if not (pipeline or pods):
         warn_about_workspace(place, line)
-    with pause_garbage_collection():
-        from sluice_cli.predict import parse_options, run_batch
+    from sluice_cli.predict import parse_options, run_batch
 
     raise typer.Exit(run_batch(parse_options(locals())))

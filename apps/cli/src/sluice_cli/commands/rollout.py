@@ -9,7 +9,6 @@ from sluice.services.installation.target import Target
 from sluice_cli.commands.rollout_backtest import backtest
 from sluice_cli.commands.rollout_init import init
 from sluice_cli.commands.rollout_plan import plan
-from sluice_cli.imports import pause_garbage_collection
 from sluice_cli.options import (
     Output,
     OutputOption,
@@ -68,8 +67,7 @@ app.command()(backtest)
 @with_target
 def list_rollouts(target: Target, output: OutputOption = Output.TEXT) -> None:
     """List all deployments with their rollout status."""
-    with pause_garbage_collection():
-        from sluice_cli.rollouts import show_all
+    from sluice_cli.rollouts import show_all
 
     show_all(target, output)
 
@@ -84,8 +82,7 @@ def get(
     verbose: VerboseOption = False,
 ) -> None:
     """Show the outcome of a rollout, what holds it, and what to do next."""
-    with pause_garbage_collection():
-        from sluice_cli.rollouts import show
+    from sluice_cli.rollouts import show
 
     code = show(target, name, output, verbose=verbose)
     raise typer.Exit(code if exit_code else 0)
