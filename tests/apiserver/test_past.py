@@ -19,7 +19,7 @@ from sluice_cli.history import ALL_EQUAL
 from sluice_kube.client import UNKNOWN_OUTCOME, KubernetesClient
 from sluice_kube.login import login
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Kind, Object
-from sluice_operator.controller.journal import compress, decompress
+from sluice_operator.controller.journal_blocks import compress, decompress
 from support.cli import command_line
 from support.cli.printed import assert_code, find_line, find_numbers
 from support.kube.control_plane import ControlPlane

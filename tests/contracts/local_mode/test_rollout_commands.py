@@ -8,7 +8,7 @@ from sluice.services.history.source import DIFFERS
 from sluice_cli.history import ALL_EQUAL
 from sluice_core.message import get_code
 from sluice_kube.resources import ROLLOUT_RUN
-from sluice_operator.controller.journal import compress, decompress
+from sluice_operator.controller.journal_blocks import compress, decompress
 from support.cli.printed import find_line, find_numbers
 from support.cli.terminal import Screen
 from support.eventually import eventually

@@ -10,7 +10,8 @@ import pytest
 from sluice_core.message import get_code
 from sluice_kube.resources import ROLLOUT_RUN
 from sluice_operator.controller import journal
-from sluice_operator.controller.journal import compress, decompress, entries_of
+from sluice_operator.controller.journal import entries_of
+from sluice_operator.controller.journal_blocks import compress, decompress
 from sluice_operator.rollout.replay import replay_entries
 from sluice_operator.simulation.behaviour import Behaviour
 from support.kube.faults import FaultPlan, Strike

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 import yaml
 from sluice_components.privacy.index import IndexHeader, SubjectIndex, digest_subjects
-from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key
+from sluice_components.privacy.keys import derive_index_key, fingerprint_key
 
 KEY = "a-key-with-at-least-thirty-two-characters"
 ERASED, KEPT = "person-0007", "person-0008"

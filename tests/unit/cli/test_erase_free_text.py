@@ -14,7 +14,7 @@ from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN, TRAINING_RUN
 from sluice_ledger.audit import AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.audit.sender import AuditSender
-from sluice_operator.controller.journal import compress
+from sluice_operator.controller.journal_blocks import compress
 from sluice_operator.local_mode.home import Home
 from support.cli.command_line import sluice
 from support.ledger.audit import build_event, list_ids

@@ -61,8 +61,16 @@ def test_small_commands_on_a_trained_workspace_import_no_registry_or_cluster_cli
         return set(done.stderr.split())
 
     run("train", "-f", write_tumour_project(tmp_path))
+    slow = {"mlflow", "kubernetes", "kfp", "boto3", "pandas", "sluice_operator.rollout.decide"}
     for words in ("rollout init tumours", "rollout plan -f tumours.yaml", "gc", "erase u1 --yes"):
-        assert not {"mlflow", "kubernetes", "kfp", "boto3"} & run(*words.split()), words
+        assert not slow & run(*words.split()), words
+
+
+@pytest.mark.slow
+def test_reading_the_monitor_imports_no_statistics():
+    program = "import sys, sluice_cli.monitor; print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert {"numpy", "sluice_monitor.assessment"}.isdisjoint(loaded)
 
 
 def test_the_positive_metrics_are_those_whose_measure_counts_only_positives():

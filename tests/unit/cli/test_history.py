@@ -16,7 +16,7 @@ from sluice.services.history.counterfactual import (
 )
 from sluice.services.history.source import load_attempt
 from sluice_kube.resources import ROLLOUT_RUN
-from sluice_operator.controller.journal import compress, decompress
+from sluice_operator.controller.journal_blocks import compress, decompress
 from sluice_operator.simulation.behaviour import Behaviour
 from support.cli import command_line
 from support.cli.printed import assert_error, find_numbers

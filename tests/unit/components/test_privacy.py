@@ -9,9 +9,10 @@ from sluice_components.dataset import Dataset, read_frame
 from sluice_components.errors import ComponentError, ProjectError
 from sluice_components.personal_ingest.stage import fingerprint_privacy_plain, ingest_private_plain
 from sluice_components.privacy.index import SubjectIndex
+from sluice_components.privacy.keys import derive_index_key
 from sluice_components.privacy.ledgers import list_ledgers, record_home
 from sluice_components.privacy.plan import plan_privacy
-from sluice_components.privacy.pseudonyms import derive_index_key, mask_column, pseudonymize_column
+from sluice_components.privacy.pseudonyms import mask_column, pseudonymize_column
 from sluice_components.project.config import as_parameter
 from sluice_components.project.load import load_project
 from sluice_components.table.origin import read_origin

@@ -23,7 +23,7 @@ from sluice_core.api.load import load
 from sluice_core.phase import Phase
 from sluice_core.types import Difference, ModelComparison
 from sluice_kube.resources import ROLLOUT_RUN
-from sluice_operator.controller.journal import compress, decompress
+from sluice_operator.controller.journal_blocks import compress, decompress
 from sluice_operator.local_mode.lock import hold_lock
 from sluice_operator.simulation import world
 from sluice_operator.simulation.behaviour import Behaviour, Traffic

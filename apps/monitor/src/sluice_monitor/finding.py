@@ -1,8 +1,14 @@
 """The result of a check for one signal."""
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from sluice_core.api.modelmonitor import NOT_PROVEN, Signal
+
+NO_SAMPLE: Final = (
+    "Inputs are not checked without model.sample; draft the next version with --sample"
+)
+NO_PREDICTIONS: Final = "Only traffic and monitor.kpis are checked, because the goal is feedback"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,14 +7,10 @@ from sluice_core.api.modelmonitor import Signal
 from sluice_core.api.server import Server
 
 from sluice_monitor.assessment import Assessment
-from sluice_monitor.finding import Finding
+from sluice_monitor.finding import NO_PREDICTIONS, NO_SAMPLE, Finding
 from sluice_monitor.logged import BASELINE_ROWS
 
 _DRAFT: Final = "draft the next version with --sample, --target and --predicted"
-NO_SAMPLE: Final = (
-    "Inputs are not checked without model.sample; draft the next version with --sample"
-)
-NO_PREDICTIONS: Final = "Only traffic and monitor.kpis are checked, because the goal is feedback"
 _NEEDS_NO_PREDICTIONS: Final = frozenset({Signal.SILENCE, Signal.STALE, Signal.KPI_DECLINE})
 _MESSAGES: Final = {
     "NoReference": "The relay has not reported to the ledger yet",

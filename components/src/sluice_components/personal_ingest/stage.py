@@ -15,8 +15,8 @@ from sluice_components.errors import RegistryUnavailableError, SourceError
 from sluice_components.ingest.stage import ingest_plain, parse_joins
 from sluice_components.parameter import unpack
 from sluice_components.privacy.catalog import store_index
+from sluice_components.privacy.keys import fingerprint_key, read_key
 from sluice_components.privacy.plan import REPORT_KEY, PrivacyPlan
-from sluice_components.privacy.pseudonyms import fingerprint_key, read_key
 from sluice_components.privacy.screen import Screen
 from sluice_components.project.source import Source
 from sluice_components.registry import connect

@@ -17,8 +17,9 @@ from sluice_package.schema import Column, ColumnType
 
 from sluice_components.cell_hashes import Mask, RowHasher, find_reserved
 from sluice_components.errors import SecretError
+from sluice_components.privacy.keys import fingerprint_key, read_key
 from sluice_components.privacy.plan import KEY_VARIABLE, REPORT_KEY
-from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column, read_key
+from sluice_components.privacy.pseudonyms import pseudonymize_column
 from sluice_components.project.split import TemporalSplit
 from sluice_components.row_hashes import find_seen_rows
 from sluice_components.training_rows import (

@@ -19,13 +19,9 @@ from sluice_components.privacy.index import (
     SubjectIndex,
     digest_subjects,
 )
+from sluice_components.privacy.keys import derive_index_key, fingerprint_key
 from sluice_components.privacy.plan import PrivacyPlan, PrivacyReport
-from sluice_components.privacy.pseudonyms import (
-    derive_index_key,
-    fingerprint_key,
-    mask_column,
-    pseudonymize_column,
-)
+from sluice_components.privacy.pseudonyms import mask_column, pseudonymize_column
 from sluice_components.project.config import UNREADABLE, Join
 from sluice_components.project.views import View
 from sluice_components.table.origin import select_rows

@@ -6,10 +6,7 @@ a page, which is a separate RolloutRun. The next journal starts with the complet
 so that each can be replayed independently.
 """
 
-import base64
-import binascii
 import json
-import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -20,8 +17,14 @@ from sluice_base.times import format_micro_timestamp
 from sluice_core.api.rolloutrun import MAX_JOURNAL
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Observation
-from sluice_kube.errors import SluiceError
 
+from sluice_operator.controller.journal_blocks import (
+    BETWEEN,
+    JournalError,
+    append_block,
+    compress,
+    decompress,
+)
 from sluice_operator.controller.journal_chain import (
     chain_line,
     compute_link,
@@ -45,13 +48,6 @@ MOST_WAITING = 240
 """The maximum number of buffered entries. A longer API server outage leaves a gap."""
 FIGURES_EVERY = 12
 """While only the evidence changes, one in this many passes stores its figures: one a minute."""
-_LEVEL = 6
-_ALONE, _GOES_ON, _BETWEEN = "=", "+", "."
-"""Block prefixes (without and with the previous line as dictionary), and the block separator."""
-
-
-class JournalError(SluiceError):
-    """A journal cannot be read. The message identifies the damaged part."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -153,7 +149,7 @@ def chain_entries(lines: Iterable[JournalEntry], end: str) -> Iterator[JournalEn
 
 def is_full(journal: str) -> bool:
     """Return whether to rotate a journal. One that begins with large tallies still has room."""
-    first = len(journal.partition(_BETWEEN)[0])
+    first = len(journal.partition(BETWEEN)[0])
     limit = max(FULL_CHARACTERS, first + min(first, FULL_CHARACTERS))
     return len(journal) > min(limit, MAX_JOURNAL - FULL_CHARACTERS)
 
@@ -181,46 +177,6 @@ def fits(journal: str, lines: Sequence[JournalEntry], dictionary: bytes) -> bool
 
 def _pack(lines: Sequence[JournalEntry], dictionary: bytes = b"") -> str:
     return compress([line.text for line in lines], dictionary)
-
-
-def compress(lines: Sequence[bytes], dictionary: bytes = b"") -> str:
-    """Compress lines into one block."""
-    packer = zlib.compressobj(_LEVEL, zdict=dictionary) if dictionary else zlib.compressobj(_LEVEL)
-    packed = packer.compress(b"\n".join(lines)) + packer.flush()
-    return (_GOES_ON if dictionary else _ALONE) + base64.b64encode(packed).decode()
-
-
-def append_block(journal: str, block: str) -> str:
-    """Return the journal with a block appended."""
-    return f"{journal}{_BETWEEN}{block}" if journal else block
-
-
-def decompress(journal: str) -> Iterator[bytes]:
-    """Yield the lines of all blocks.
-
-    Raises:
-        JournalError: A block is damaged.
-    """
-    last = b""
-    for number, block in enumerate(filter(None, journal.split(_BETWEEN)), start=1):
-        lines = _unpacked(block, last, number)
-        yield from lines
-        last = lines[-1]
-
-
-def _unpacked(block: str, dictionary: bytes, number: int) -> list[bytes]:
-    goes_on = block.startswith(_GOES_ON)
-    opener = zlib.decompressobj(zdict=dictionary) if goes_on else zlib.decompressobj()
-    try:
-        text = opener.decompress(base64.b64decode(block[1:], validate=True))
-        problem = "" if opener.eof else "it is truncated"
-    except (zlib.error, binascii.Error) as error:
-        problem = str(error)
-    if problem:
-        raise JournalError(
-            f"block {number} of the journal is corrupt ({problem})", code="DamagedJournalBlock"
-        )
-    return text.split(b"\n")
 
 
 def entries_of(runs: Sequence[Mapping[str, Any]]) -> Iterator[Entry]:

@@ -42,14 +42,13 @@ from sluice_operator.controller.journal import (
     MOST_PAGES,
     JournalEntry,
     chain_entries,
-    compress,
     entries_after,
     fits,
     format_end,
     is_full,
     split_at_limit,
 )
-from sluice_operator.controller.journal import append_block as added
+from sluice_operator.controller.journal_blocks import append_block, compress
 from sluice_operator.controller.model_names import name_model
 from sluice_operator.controller.restore import dump_checkpoint
 from sluice_operator.controller.state import PROOF, DeploymentState, ModelEvent, PendingWrites
@@ -177,7 +176,7 @@ class RunRecorder:
         journal = shown.get("journal", "")
         last, first = split_at_limit(journal, lines)
         if last:
-            journal = added(journal, compress([line.text for line in last], last_line))
+            journal = append_block(journal, compress([line.text for line in last], last_line))
             last_line = last[-1].text
         if first:
             shown = self._rotate_journal(run, shown, journal)

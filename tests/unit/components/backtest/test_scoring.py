@@ -11,7 +11,8 @@ from sluice_components.backtest.scoring import score_project, score_recorded, sc
 from sluice_components.cell_hashes import RowHasher
 from sluice_components.errors import ComponentError, DataError
 from sluice_components.evaluate.champion import load_champion
-from sluice_components.privacy.pseudonyms import fingerprint_key, pseudonymize_column
+from sluice_components.privacy.keys import fingerprint_key
+from sluice_components.privacy.pseudonyms import pseudonymize_column
 from sluice_components.project.source import Source
 from sluice_components.project.validation import check_reserve
 from sluice_components.reviewed_rows import build_row_key

@@ -28,7 +28,8 @@ from sluice_ledger.audit import AuditKind
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller import journal
 from sluice_operator.controller.figures import compute_figures
-from sluice_operator.controller.journal import JournalEncoder, compress, decompress, parse_lines
+from sluice_operator.controller.journal import JournalEncoder, parse_lines
+from sluice_operator.controller.journal_blocks import compress, decompress
 from sluice_operator.controller.journal_chain import chain_line, compute_link
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.local_mode.home import Home

@@ -41,7 +41,7 @@ from sluice_ledger.errors import LedgerError
 from sluice_ledger.mentions import Mentions, is_distinctive, list_encodings
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_ledger.subject_index import drop_examples
-from sluice_operator.controller.journal import JournalError, decompress
+from sluice_operator.controller.journal_blocks import JournalError, decompress
 from sluice_operator.kube.folder import FolderApiServer
 
 from sluice.services.audit_log.access import open_audit_log

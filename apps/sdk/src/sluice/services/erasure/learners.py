@@ -5,13 +5,10 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import pyarrow as pa
-import pyarrow.parquet as pq
 from sluice_base.masking import hide_passwords
 from sluice_components.privacy.catalog import EXPERIMENT, list_indexes
 from sluice_components.privacy.index import IndexHeader
 from sluice_components.privacy.plan import KEY_VARIABLE
-from sluice_components.privacy.screen import ErasedRows
 from sluice_components.registry_file import RegistryFile
 from sluice_kube.errors import ClusterError
 from sluice_package.atomic_write import write_atomically
@@ -167,6 +164,10 @@ def _erase_tables(erasure: Erasure, headers: Iterable[IndexHeader]) -> tuple[int
 
 def _erase_table(file: Path, columns: Mapping[str, bool], erasure: Erasure) -> list[str]:
     """Return the subject of each row that is removed."""
+    import pyarrow as pa  # noqa: PLC0415 - slow to import
+    import pyarrow.parquet as pq  # noqa: PLC0415
+    from sluice_components.privacy.screen import ErasedRows  # noqa: PLC0415
+
     if not (names := columns.keys() & pq.read_schema(file).names):
         return []
     table, erased = pq.read_table(file), list[str]()

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 
 from sluice_components.credentials import find_secret
 from sluice_components.privacy.index import SubjectIndex
+from sluice_components.privacy.keys import derive_index_key, fingerprint_key, read_key
 from sluice_components.privacy.plan import KEY_VARIABLE
-from sluice_components.privacy.pseudonyms import derive_index_key, fingerprint_key, read_key
 from sluice_package.subjects import spell_subject
 
 from sluice.services.erasure.paddings import Paddings

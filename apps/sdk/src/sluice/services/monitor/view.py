@@ -13,7 +13,7 @@ from sluice_core.errors import DamagedError, SpecError
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError
 from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
-from sluice_monitor.servers import NO_PREDICTIONS, NO_SAMPLE
+from sluice_monitor.finding import NO_PREDICTIONS, NO_SAMPLE
 from sluice_operator.controller.rollouts import Rollouts
 
 from sluice.services.installation.access import Right

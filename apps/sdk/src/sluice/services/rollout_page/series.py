@@ -23,7 +23,8 @@ from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import Arm, Observation, Routes, Verdict
 from sluice_judge.segment_findings import SegmentFinding
 from sluice_operator.controller.figures import compute_point
-from sluice_operator.controller.journal import decompress, parse_lines
+from sluice_operator.controller.journal import parse_lines
+from sluice_operator.controller.journal_blocks import decompress
 from sluice_operator.controller.portable_replay import replay_portably
 from sluice_operator.controller.status import parse_time
 from sluice_operator.rollout.recorded_result import RecordedResult
