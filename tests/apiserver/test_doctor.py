@@ -16,7 +16,6 @@ import httpx
 import pytest
 import yaml
 from sluice import Client
-from sluice.services.doctor.crds import SELDON_2
 from sluice.services.doctor.diagnosis import diagnose
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.reader import Reader
@@ -110,7 +109,7 @@ def test_the_command_for_an_empty_cluster_installs_what_was_missing(
     missing = {f"customresourcedefinition {name}" for name in definitions(ward.client)}
     assert len(missing) == 11
     expected = {f"namespace {ward.namespace}", "release sluice", *missing}
-    assert set(empty) == expected | {f"customresourcedefinition {SELDON_2[0]}"}
+    assert set(empty) == expected | {"customresourcedefinition models.mlops.seldon.io"}
     assert {empty[what].next_command for what in expected} == {ward.remedy.install()}
 
 

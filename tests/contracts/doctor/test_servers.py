@@ -9,11 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from sluice.services.doctor.backends import check_envoy
 from sluice.services.doctor.installation import Doctor
-from sluice.services.doctor.prometheus import check_prometheus
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.services import check_ledger, check_mlflow
 from support.cli.printed import find_line
 from support.eventually import eventually
 from support.kube.canned_api import (
@@ -45,7 +42,10 @@ PROMETHEUS = "sluice-prometheus:9090"
 @contextmanager
 def site_before(service_and_port: str, url: str, **more: str) -> Iterator[Doctor]:
     """A site with an operator that has these settings, and one server behind a Service."""
-    answers = {f"{APPS}/deployments": {"items": [operator_deployment(**SETTINGS, **more)]}}
+    answers = {
+        f"{APPS}/deployments": {"items": [operator_deployment(**SETTINGS, **more)]},
+        "/apis/mlops.seldon.io/v1alpha1/namespaces/sluice/seldonruntimes": {"items": []},
+    }
     behind: Mapping[str, str] = {f"{NAMESPACED}/services/{service_and_port}/proxy": url}
     with site_of(answers, behind) as site:
         yield site
@@ -87,7 +87,7 @@ def watching(server: PrometheusServer) -> Iterator[Doctor]:
 
 
 def watched(site: Doctor) -> dict[str, CheckResult]:
-    return {one.object: one for one in results_of(check_prometheus, site)}
+    return {one.object: one for one in results_of("prometheus", site)}
 
 
 def watched_with(name: str, site: Doctor) -> dict[str, CheckResult]:
@@ -151,7 +151,7 @@ def test_a_multi_tenant_store_is_queried_with_the_operators_tenant(
             )
             assert_message(watched(site)["service sluice-prometheus"].message)
         with site_before(PROMETHEUS, gate.url) as site:
-            (refused,) = results_of(check_prometheus, site)
+            (refused,) = results_of("prometheus", site)
     assert refused.status is CheckStatus.FAILURE
     assert_message(refused.message, "settings.prometheusHeaders")
 
@@ -169,20 +169,20 @@ def test_a_real_ledger_fails_when_its_database_is_gone(
         service(database.database(), tmp_path) as address,
         site_before("sluice-ledger:8080", address.url) as site,
     ):
-        (well,) = results_of(check_ledger, site)
+        (well,) = results_of("ledger", site)
         database.kill()
-        (ill,) = results_of(check_ledger, site)
+        (ill,) = results_of("ledger", site)
     assert (well.status, ill.status) == (CheckStatus.OK, CheckStatus.FAILURE)
     find_line(ill.message, "/readyz", " 50")
 
 
 def test_a_real_mlflow_passes_the_check_under_its_service_name(tmp_path: Path) -> None:
     with mlflow_server(tmp_path) as url, site_before("sluice-mlflow:5000", url) as site:
-        (found,) = results_of(check_mlflow, site)
+        (found,) = results_of("mlflow", site)
     assert found.status is CheckStatus.OK
 
 
 def test_a_real_envoy_reports_its_route_versions(tmp_path: Path) -> None:
     with RouteEnvoy(tmp_path) as envoy, site_before("seldon-mesh:9003", envoy.url) as site:
-        found = results_of(check_envoy, site)
+        found = [one for one in results_of("seldon", site) if "seldon-mesh" in one.object]
     assert [one.status for one in found] == [CheckStatus.OK]

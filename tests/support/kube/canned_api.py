@@ -4,7 +4,7 @@ It covers what a real one cannot simulate: old versions, services behind a proxy
 """
 
 import json
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from threading import Thread
@@ -13,7 +13,7 @@ from urllib.parse import unquote, urlsplit
 
 import httpx
 from kubernetes.client import Configuration
-from sluice.services.doctor.checks import CHECKS
+from sluice.services.doctor.checks import run_checks
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.installation import Doctor
 from sluice.services.doctor.reader import Reader
@@ -86,7 +86,9 @@ class _Server(ThreadingHTTPServer):
 @contextmanager
 def site_of(answers: Answers, behind: Mapping[str, str] | None = None) -> Iterator[Doctor]:
     """A site whose API server returns these responses, and proxies requests below some paths."""
-    server = _Server({**NO_WORKLOADS, **answers}, behind or {})
+    server = _Server(
+        {"/version": {"gitVersion": "v1.99.0"}, **NO_WORKLOADS, **answers}, behind or {}
+    )
     thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
     thread.start()
     try:
@@ -97,15 +99,15 @@ def site_of(answers: Answers, behind: Mapping[str, str] | None = None) -> Iterat
         thread.join()
 
 
-def results_of(check: Callable[[Doctor], None], site: Doctor) -> list[CheckResult]:
-    """The results of one check."""
-    return site.run(next((key for key in CHECKS if CHECKS[key] is check), Group.CLUSTER), check)
+def results_of(group: str, site: Doctor) -> list[CheckResult]:
+    """The results of the checks that `--only GROUP` selects."""
+    return list(run_checks(site, [Group(group)]))
 
 
-def examine(check: Callable[[Doctor], None], answers: Answers) -> list[CheckResult]:
-    """The results of one check, at a site whose API server returns these responses."""
+def examine(group: str, answers: Answers) -> list[CheckResult]:
+    """The results of one group of checks, at a site whose API server returns these responses."""
     with site_of(answers) as site:
-        return results_of(check, site)
+        return results_of(group, site)
 
 
 def listing(*items: Any) -> dict[str, Any]:

@@ -1,11 +1,11 @@
 """Checks of the API server, the namespace and the user's permissions."""
 
+import re
 from http import HTTPStatus
 
 import pytest
 import yaml
 from sluice.services.doctor.checks import run_checks
-from sluice.services.doctor.cluster import OLDEST_VERSION, check_cluster, check_server
 from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.house import ROOT
@@ -16,15 +16,14 @@ REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 
 
 def greeted(response: object) -> CheckResult:
-    (found,) = examine(check_server, {"/version": response})
-    return found
+    return examine("cluster", {"/version": response})[0]
 
 
 def reviewed(may) -> CheckResult:
     def review(body):
         return {"status": {"allowed": may(body["spec"]["resourceAttributes"])}}
 
-    return examine(check_cluster, {REVIEWS: review})[2]
+    return examine("cluster", {REVIEWS: review})[2]
 
 
 @pytest.mark.parametrize("version", ["v1.30.0", "v1.34.4", "v1.31.2-gke.100", "v2.0.0"])
@@ -44,7 +43,9 @@ def test_an_older_version_is_a_failure(version):
 
 def test_the_oldest_supported_version_matches_the_chart():
     chart = yaml.safe_load((ROOT / "helm" / "sluice" / "Chart.yaml").read_text())
-    assert chart["kubeVersion"] == f">={OLDEST_VERSION[0]}.{OLDEST_VERSION[1]}.0-0"
+    minor = int(re.fullmatch(r">=1\.(\d+)\.0-0", chart["kubeVersion"])[1])
+    assert greeted({"gitVersion": f"v1.{minor}.0"}).status is CheckStatus.OK
+    assert greeted({"gitVersion": f"v1.{minor - 1}.99"}).status is CheckStatus.FAILURE
 
 
 def test_a_server_that_is_not_kubernetes_is_a_failure():
@@ -82,14 +83,14 @@ def test_only_the_selected_groups_are_checked():
 
 
 def test_a_missing_namespace_suggests_the_install_command():
-    found = examine(check_cluster, {})[1]
+    found = examine("cluster", {})[1]
     assert (found.status, found.object) == (CheckStatus.FAILURE, "namespace sluice")
     assert found.next_command.startswith("helm upgrade --install sluice helm/sluice")
 
 
 def test_a_terminating_namespace_is_a_failure():
     body = {"metadata": {"name": "sluice", "deletionTimestamp": "2026-01-01T00:00:00Z"}}
-    found = examine(check_cluster, {NAMESPACED: body})[1]
+    found = examine("cluster", {NAMESPACED: body})[1]
     assert (found.status, found.next_command) == (
         CheckStatus.FAILURE,
         "kubectl describe namespace sluice",
@@ -114,5 +115,5 @@ def test_missing_cluster_wide_permissions_are_only_a_warning():
 
 
 def test_unknown_permissions_neither_pass_nor_fail():
-    found = examine(check_cluster, {REVIEWS: lambda _: (500, refused("busy", 500))})[2]
+    found = examine("cluster", {REVIEWS: lambda _: (500, refused("busy", 500))})[2]
     assert (found.object, found.status) == ("your rights", CheckStatus.NOT_ASKED)

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 from sluice.services.doctor import crds
-from sluice.services.doctor.crds import SELDON_2, check_crds, find_differences
+from sluice.services.doctor.crds import find_differences
 from sluice.services.doctor.result import CheckStatus
 from sluice_core.api.crd import MODEL_DEPLOYMENT, build_definition
 from support.kube.canned_api import (
@@ -17,6 +17,7 @@ from support.kube.canned_api import (
 )
 from support.messages import assert_message
 
+SELDON_2 = ("models.mlops.seldon.io", "experiments.mlops.seldon.io", "servers.mlops.seldon.io")
 SELDON_1 = "seldondeployments.machinelearning.seldon.io"
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WANTED = build_definition(MODEL_DEPLOYMENT)
@@ -41,7 +42,7 @@ def _check_one_kind(monkeypatch):
 
 def judged(seen: Any, *workloads: Any) -> tuple[CheckStatus, str, str]:
     answers = {f"{CRDS}/modeldeployments.sluice.dev": seen} if seen else {}
-    found = examine(check_crds, answers | {f"{APPS}/deployments": listing(*workloads)})[0]
+    found = examine("kinds", answers | {f"{APPS}/deployments": listing(*workloads)})[0]
     assert found.object == NAME
     return found.status, found.message, found.next_command
 
@@ -132,7 +133,7 @@ def test_differences_follow_the_order_of_the_expected_schema():
 
 
 def seldon(*there: str) -> dict[str, CheckStatus]:
-    results = examine(check_crds, {f"{CRDS}/{name}": {} for name in there})
+    results = examine("kinds", {f"{CRDS}/{name}": {} for name in there})
     found = {one.object: one for one in results[1:]}
     for one in found.values():
         assert one.status is not CheckStatus.FAILURE or "seldon-core-v2-crds" in one.next_command

@@ -5,7 +5,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from sluice.services.doctor.front import check_front
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.gateway.front_site import build_certificate, resolving
 from support.gateway.identity_provider import IdentityProvider
@@ -25,7 +24,7 @@ def examine(hosts: str = "", others: dict[str, Any] | None = None) -> CheckResul
     labels = {"app.kubernetes.io/name": "front"}
     proxy = {"metadata": {"name": "sluice-front", "labels": labels, "annotations": {HOSTS: hosts}}}
     with site_of({f"{APPS}/deployments": {"items": [proxy]}, **(others or {})}) as installation:
-        (found,) = results_of(check_front, installation)
+        (found,) = results_of("front", installation)
     return found
 
 
@@ -35,7 +34,7 @@ def build_object(created: str = LONG_AGO, **status: Any) -> dict[str, Any]:
 
 def test_a_release_without_hosts_has_nothing_to_check() -> None:
     with site_of({}) as installation:
-        assert [one.status for one in results_of(check_front, installation)] == [
+        assert [one.status for one in results_of("front", installation)] == [
             CheckStatus.NOT_INSTALLED
         ]
 

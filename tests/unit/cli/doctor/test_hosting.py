@@ -1,16 +1,12 @@
 """Properties of a cluster that need other settings."""
 
 import pytest
-from sluice.services.doctor.checks import run_checks
-from sluice.services.doctor.cluster import check_hosting
-from sluice.services.doctor.group import Group
 from sluice.services.doctor.result import CheckStatus
 from support.cli.forwarded_installation import build_gateway
 from support.kube.canned_api import (
     APPS,
     NAMESPACED,
-    results_of,
-    site_of,
+    examine,
 )
 
 DEPLOYMENTS = "/apis/sluice.dev/v1alpha1/modeldeployments"
@@ -21,9 +17,9 @@ STRICT = {"mtls": {"mode": "STRICT"}}
 OWN = {"selector": {"matchLabels": {"app": "gateway"}}}
 
 
-def find(answers, version="v1.99.0"):
-    with site_of({"/version": {"gitVersion": version}, **answers}) as site:
-        return results_of(check_hosting, site)
+def find(answers):
+    _server, _namespace, _rights, *found = examine("cluster", answers)
+    return found
 
 
 def gateway_pod(annotations=None, address="10.0.0.7", listens="0.0.0.0"):
@@ -47,9 +43,8 @@ def test_an_ordinary_cluster_has_no_findings():
 
 
 def test_a_release_without_patches_is_a_warning_in_the_cluster_group():
-    with site_of({"/version": {"gitVersion": "v1.34.4-eks-1"}}) as site:
-        found = {one.object: one.status for one in run_checks(site, [Group.CLUSTER])}
-    assert found["Kubernetes 1.34"] is CheckStatus.WARNING
+    found = examine("cluster", {"/version": {"gitVersion": "v1.34.4-eks-1"}})
+    assert {one.object: one.status for one in found}["Kubernetes 1.34"] is CheckStatus.WARNING
 
 
 def test_an_ipv4_listener_in_an_ipv6_pod_is_a_failure():

@@ -2,7 +2,6 @@
 
 import pytest
 from sluice.services.doctor.result import CheckStatus
-from sluice.services.doctor.services import check_mlflow
 from support.kube.canned_api import (
     APPS,
     NAMESPACED,
@@ -35,7 +34,7 @@ def find_warnings(changes):
         HEALTH: "OK",
     }
     with site_of(answers | policies(NEIGHBOURS) | changes) as site:
-        return [one for one in results_of(check_mlflow, site) if one.status is CheckStatus.WARNING]
+        return [one for one in results_of("mlflow", site) if one.status is CheckStatus.WARNING]
 
 
 def test_a_plugin_that_ignores_policies_is_reported():

@@ -4,7 +4,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice.services.doctor.controllers import check_operator
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.kube.canned_api import (
     APPS,
@@ -23,7 +22,7 @@ def judged(lease: dict[str, Any] | None) -> CheckResult:
     path = "/apis/coordination.k8s.io/v1/namespaces/sluice/leases/sluice-operator"
     operator = operator_deployment(lease_namespace="sluice")
     answers = {f"{APPS}/deployments": listing(operator)} | ({path: lease} if lease else {})
-    return examine(check_operator, answers)[0]
+    return examine("operator", answers)[0]
 
 
 def lease(holder: str, **ago: float) -> dict[str, Any]:
@@ -65,9 +64,7 @@ def deployment(**conditions: str) -> dict[str, Any]:
 
 
 def reported(body: dict[str, Any]) -> CheckResult:
-    _, found = examine(
-        check_operator, {"/apis/sluice.dev/v1alpha1/modeldeployments": listing(body)}
-    )
+    _, found = examine("operator", {"/apis/sluice.dev/v1alpha1/modeldeployments": listing(body)})
     return found
 
 
@@ -93,7 +90,7 @@ def test_a_stalled_modeldeployment_is_reported():
 
 def test_checks_are_skipped_without_the_crd():
     with site_of({}) as site:
-        verdicts = [one.status for one in results_of(check_operator, site)]
+        verdicts = [one.status for one in results_of("operator", site)]
     assert verdicts == [CheckStatus.NOT_INSTALLED, CheckStatus.NOT_ASKED]
 
 

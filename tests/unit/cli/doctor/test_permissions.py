@@ -1,7 +1,7 @@
 """Which permissions are checked, and how a missing one is reported."""
 
-from sluice.services.doctor.controllers import check_rights
-from sluice.services.doctor.installation import Right
+from types import SimpleNamespace
+
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice_components.rbac import PERMISSIONS as RUNNER_PERMISSIONS
 from sluice_components.rbac import ROLE_NAME, SERVICE_ACCOUNT
@@ -22,13 +22,13 @@ from support.messages import assert_message
 REVIEWS = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
 
 
-def reviewed(may, **settings: str) -> tuple[CheckResult, dict[str, list[Right]]]:
+def reviewed(may, **settings: str) -> tuple[CheckResult, dict[str, list[SimpleNamespace]]]:
     """Return the result for the operator, and the rights that were reviewed for each account."""
-    asked: dict[str, list[Right]] = {"operator": [], "pipeline": []}
+    asked: dict[str, list[SimpleNamespace]] = {"operator": [], "pipeline": []}
 
     def review(body):
         is_pipeline = body["spec"]["user"] == f"system:serviceaccount:sluice:{SERVICE_ACCOUNT}"
-        right = Right(**body["spec"]["resourceAttributes"])
+        right = SimpleNamespace(**body["spec"]["resourceAttributes"])
         asked["pipeline" if is_pipeline else "operator"].append(right)
         return {"status": {"allowed": may(right)}}
 
@@ -38,10 +38,10 @@ def reviewed(may, **settings: str) -> tuple[CheckResult, dict[str, list[Right]]]
         f"{NAMESPACED}/serviceaccounts/{SERVICE_ACCOUNT}": {"kind": "ServiceAccount"},
         REVIEWS: review,
     }
-    return examine(check_rights, answers)[0], asked
+    return examine("rights", answers)[0], asked
 
 
-def rights(**settings: str) -> list[Right]:
+def rights(**settings: str) -> list[SimpleNamespace]:
     return reviewed(lambda _: True, **settings)[1]["operator"]
 
 
@@ -85,10 +85,10 @@ def test_many_missing_permissions_are_grouped_by_resource_and_counted():
 
 def test_a_forbidden_access_review_skips_the_check():
     answers = {f"{APPS}/deployments": listing(operator_deployment()), REVIEWS: lambda _: FORBIDDEN}
-    assert examine(check_rights, answers)[0].status is CheckStatus.NOT_ASKED
+    assert examine("rights", answers)[0].status is CheckStatus.NOT_ASKED
 
 
 def test_missing_deploy_permissions_for_pipelines_are_not_a_failure():
     with site_of({}) as site:
-        verdicts = {one.object: one.status for one in results_of(check_rights, site)}
+        verdicts = {one.object: one.status for one in results_of("rights", site)}
     assert set(verdicts.values()) == {CheckStatus.NOT_INSTALLED}

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from sluice.services.doctor.prometheus import check_prometheus
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from sluice_operator.evidence.prometheus.queries import AGENT_REQUESTS
 from support.kube.canned_api import (
@@ -32,7 +31,7 @@ def examined(targets: list[dict[str, Any]], *metrics: str) -> dict[str, CheckRes
         f"{PROXY}/api/v1/query": {"data": {"result": result}},
     }
     with site_of(answers) as site:
-        return {one.object: one for one in results_of(check_prometheus, site)}
+        return {one.object: one for one in results_of("prometheus", site)}
 
 
 def test_healthy_targets_and_existing_counters_are_ok():
@@ -74,9 +73,7 @@ def test_missing_counters_before_the_first_request_neither_pass_nor_fail():
 
 def test_an_operator_without_prometheus_neither_passes_nor_fails():
     with site_of({f"{APPS}/deployments": {"items": [operator_deployment()]}}) as site:
-        assert [one.status for one in results_of(check_prometheus, site)] == [
-            CheckStatus.NOT_INSTALLED
-        ]
+        assert [one.status for one in results_of("prometheus", site)] == [CheckStatus.NOT_INSTALLED]
 
 
 def refused_by_prometheus(**settings: str) -> CheckResult:
@@ -85,7 +82,7 @@ def refused_by_prometheus(**settings: str) -> CheckResult:
         f"{PROXY}/api/v1/targets": (401, "Unauthorized"),
     }
     with site_of(answers) as site:
-        (found,) = results_of(check_prometheus, site)
+        (found,) = results_of("prometheus", site)
     return found
 
 
@@ -103,7 +100,7 @@ def test_operator_credentials_are_not_tried_through_the_proxy():
 def test_a_url_in_a_secret_is_not_reported_as_missing():
     seen = operator_deployment(prometheus_url_file="/etc/sluice/urls/prometheus")
     with site_of({f"{APPS}/deployments": {"items": [seen]}}) as site:
-        (found,) = results_of(check_prometheus, site)
+        (found,) = results_of("prometheus", site)
     assert found.status is CheckStatus.NOT_ASKED
     assert_message(found.message, "Secret")
 
@@ -111,5 +108,5 @@ def test_a_url_in_a_secret_is_not_reported_as_missing():
 def test_a_password_in_a_url_is_not_shown():
     seen = operator_deployment(prometheus_url="https://ann:LowTide@metrics.example.org")
     with site_of({f"{APPS}/deployments": {"items": [seen]}}) as site:
-        (found,) = results_of(check_prometheus, site)
+        (found,) = results_of("prometheus", site)
     assert "LowTide" not in found.message

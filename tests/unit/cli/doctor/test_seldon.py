@@ -3,8 +3,6 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from sluice.services.doctor.backends import check_backends, check_model_servers
-from sluice.services.doctor.reader import Answer
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.kube.canned_api import (
     APPS,
@@ -18,16 +16,16 @@ from support.kube.canned_api import (
 from support.messages import assert_message
 from support.seldon.states import condition
 
-NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 SELDON = "/apis/mlops.seldon.io/v1alpha1"
 
 
 def ago(**time: float) -> str:
-    return (NOW - timedelta(**time)).isoformat()
+    return (datetime.now(UTC) - timedelta(**time)).isoformat()
 
 
-def model(state: str, since: str = ago(seconds=1), **metadata: Any) -> dict[str, Any]:
+def model(state: str, since: str = "", **metadata: Any) -> dict[str, Any]:
     """Build a Model as Seldon reports it, with reason and message swapped."""
+    since = since or ago(seconds=1)
     happy = state == "ModelAvailable"
     said = condition("ModelReady", happy, state, "rclone: not found") | {
         "lastTransitionTime": since
@@ -41,16 +39,11 @@ def runtime(*conditions: dict[str, Any]) -> dict[str, Any]:
 
 
 def present(*found: dict[str, Any]) -> CheckResult:
-    return examine(check_backends, {f"{SELDON}/namespaces/sluice/seldonruntimes": listing(*found)})[
-        0
-    ]
+    return examine("seldon", {f"{SELDON}/namespaces/sluice/seldonruntimes": listing(*found)})[0]
 
 
 def managed(body: dict[str, Any]) -> CheckResult:
-    """Return the result for a Model, at the time `NOW`."""
-    with site_of({f"{SELDON}/models": listing(body)}) as site:
-        site.version_response = Answer(code=200, at=NOW)
-        _, found = results_of(check_backends, site)
+    _, found = examine("seldon", {f"{SELDON}/models": listing(body)})
     return found
 
 
@@ -126,7 +119,7 @@ def envoy(body: Any) -> CheckResult:
     }
     with site_of(answers) as site:
         return next(
-            one for one in results_of(check_backends, site) if one.object == "service seldon-mesh"
+            one for one in results_of("seldon", site) if one.object == "service seldon-mesh"
         )
 
 
@@ -145,25 +138,22 @@ def test_a_relay_whose_host_was_removed_from_the_list_is_a_warning():
         items = ({"name": name, "annotations": {f"sluice.dev/{key}": one}} for name, one in values)
         return {"items": [{"metadata": one} for one in items]}
 
+    servers = f"{APPS}/deployments?labelSelector=app.kubernetes.io/name=sluice-model-server"
     templates = [("sluice-model-server", ""), ("sluice-model-url", "new.shop")]
     workloads = [("old", "http://old.shop"), ("new", "http://new.shop"), ("package", "")]
     answers = {
         f"{NAMESPACED}/podtemplates": list_annotated("allowed", templates),
         f"{NAMESPACED}/pods": {"items": []},
-        f"{APPS}/deployments": list_annotated("location", workloads),
+        f"{APPS}/deployments": listing(operator_deployment(backend="Kubernetes")),
+        servers: list_annotated("location", workloads),
     }
-    with site_of(answers) as site:
-        (found,) = (
-            one for one in results_of(check_model_servers, site) if one.status is not CheckStatus.OK
-        )
+    (found,) = (one for one in examine("seldon", answers) if one.status is not CheckStatus.OK)
     assert (found.status, found.object) == (CheckStatus.WARNING, "deployment old")
 
 
 def test_checks_are_skipped_without_the_seldon_crds():
     with site_of({}) as site:
-        assert {one.status for one in results_of(check_backends, site)} == {
-            CheckStatus.NOT_INSTALLED
-        }
+        assert {one.status for one in results_of("seldon", site)} == {CheckStatus.NOT_INSTALLED}
 
 
 def test_a_server_that_waits_for_a_secret_is_reported_with_its_name():
@@ -183,7 +173,7 @@ def test_a_server_that_waits_for_a_secret_is_reported_with_its_name():
         f"{SELDON}/namespaces/sluice/seldonruntimes": listing(),
         f"{SELDON}/namespaces/sluice/servers": listing(server | {"spec": {}}),
     }
-    found = examine(check_backends, answers)[1]
+    found = examine("seldon", answers)[1]
     assert (found.status, found.object) == (CheckStatus.FAILURE, "server sluice")
     assert words in found.message
     assert found.next_command == "kubectl describe pod sluice-0 --namespace sluice"

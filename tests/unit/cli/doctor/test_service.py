@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.services import check_kubeflow, check_ledger, check_mlflow
 from support.kube.canned_api import (
     APPS,
     NAMESPACED,
@@ -53,7 +52,7 @@ def test_the_path_and_tls_of_a_url_are_kept():
 def asked(answers: dict[str, Any], **settings: str) -> CheckResult:
     operator = operator_deployment(**({"ledger": URL} | settings))
     with site_of({f"{APPS}/deployments": {"items": [operator]}, **answers}) as site:
-        (found,) = results_of(check_ledger, site)
+        (found,) = results_of("ledger", site)
     return found
 
 
@@ -152,7 +151,7 @@ def test_a_standalone_component_is_found_by_its_labels():
     service = BODY | {"spec": {"ports": [{"name": "http", "port": 5000}]}}
     proxied = f"{NAMESPACED}/services/sluice-ledger:5000/proxy/health"
     with site_of({f"{NAMESPACED}/services": {"items": [service]}, proxied: "OK"}) as site:
-        (found,) = results_of(check_mlflow, site)
+        (found,) = results_of("mlflow", site)
     assert found.status is CheckStatus.OK
 
 
@@ -165,7 +164,7 @@ def kfp(tag: str) -> list[CheckResult]:
         f"{APPS}/deployments/ml-pipeline": deployment,
     }
     with site_of(answers) as site:
-        return results_of(check_kubeflow, site)
+        return results_of("kfp", site)
 
 
 def test_kubeflow_of_the_client_version_is_ok():
@@ -180,6 +179,4 @@ def test_an_older_kubeflow_is_a_warning():
 
 def test_a_namespace_without_kubeflow_neither_passes_nor_fails():
     with site_of({}) as site:
-        assert [one.status for one in results_of(check_kubeflow, site)] == [
-            CheckStatus.NOT_INSTALLED
-        ]
+        assert [one.status for one in results_of("kfp", site)] == [CheckStatus.NOT_INSTALLED]

@@ -4,7 +4,6 @@ import re
 from typing import Any
 
 import pytest
-from sluice.services.doctor.release import check_storage
 from sluice.services.doctor.result import CheckResult, CheckStatus
 from support.kube.canned_api import (
     APPS,
@@ -36,12 +35,12 @@ def judged(classes: list[Any], claims: Any) -> list[CheckResult]:
         "/apis/storage.k8s.io/v1/storageclasses": listing(*classes),
         f"{NAMESPACED}/persistentvolumeclaims": claims,
     }
-    return examine(check_storage, answers)
+    return examine("storage", answers)
 
 
 def list_missing_secrets(pod: dict[str, Any]) -> list[CheckResult]:
     workload = {"metadata": {"name": "one"}, "spec": {"template": {"spec": pod}}}
-    return examine(check_storage, {f"{APPS}/deployments": listing(workload)})[2:]
+    return examine("storage", {f"{APPS}/deployments": listing(workload)})[2:]
 
 
 def test_a_default_class_is_enough():
@@ -132,7 +131,7 @@ def test_secrets_of_model_servers_are_checked_too():
     }
     servers = "/apis/mlops.seldon.io/v1alpha1/namespaces/sluice/servers"
     with site_of({servers: {"items": [server]}}) as site:
-        found = {one.object: one for one in results_of(check_storage, site)}
+        found = {one.object: one for one in results_of("storage", site)}
     assert found["secret ledger-tokens"].status is CheckStatus.FAILURE
 
 
@@ -144,6 +143,6 @@ def test_unreadable_cronjobs_hide_no_other_missing_secret():
         "/apis/batch/v1/namespaces/sluice/cronjobs": (403, {"message": "forbidden"}),
     }
     with site_of(answers) as site:
-        found = {one.object: one.status for one in results_of(check_storage, site)}
+        found = {one.object: one.status for one in results_of("storage", site)}
     assert found["secrets of cronjobs"] is CheckStatus.NOT_ASKED
     assert found["secret ledger-tokens"] is CheckStatus.FAILURE

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-from sluice.services.doctor.policies import check_streams
 from sluice.services.doctor.result import CheckStatus
 from support.kube.canned_api import (
     results_of,
@@ -23,7 +22,7 @@ def test_a_stream_that_is_not_consumed_fails_and_a_slow_one_warns() -> None:
     items = [build_deployment(*state, {"stream": {}}) for state in states.items()]
     listed = {"items": [*items, build_deployment("Plain", "False", {})]}
     with site_of({DEPLOYMENTS: listed}) as installation:
-        found = {one.object: one.status for one in results_of(check_streams, installation)}
+        found = {one.object: one.status for one in results_of("streams", installation)}
     assert found == {
         "stream of uptodate": CheckStatus.OK,
         "stream of starting": CheckStatus.WARNING,

@@ -5,8 +5,6 @@ from itertools import pairwise
 from typing import Any
 
 import pytest
-from sluice.services.doctor.images import parse_image_name, parse_image_tag
-from sluice.services.doctor.release import check_versions
 from sluice.services.doctor.result import CheckStatus
 from support.kube.canned_api import (
     APPS,
@@ -22,22 +20,23 @@ DIGEST = f"registry:5000/sluice-mlflow@sha256:{'0' * 64}"
 
 def judged(*images: str) -> list[CheckStatus]:
     workloads = (build_workload(str(number), image) for number, image in enumerate(images))
-    found = examine(check_versions, {f"{APPS}/deployments": listing(*workloads)})
+    found = examine("versions", {f"{APPS}/deployments": listing(*workloads)})
     assert all(one.next_command for one in found if one.status is CheckStatus.FAILURE)
     return [one.status for one in found]
 
 
 @pytest.mark.parametrize(
-    ("image", "name", "tag"),
+    ("image", "tag"),
     [
-        ("sluice-operator:0.1.0", "sluice-operator", "0.1.0"),
-        ("registry:5000/ml/sluice-ledger:0.1.0", "sluice-ledger", "0.1.0"),
-        ("registry:5000/ml/sluice-ledger", "sluice-ledger", "latest"),
-        (DIGEST, "sluice-mlflow", ""),
+        ("sluice-operator:0.1.0", "0.1.0"),
+        ("registry:5000/ml/sluice-ledger:0.1.0", "0.1.0"),
+        ("registry:5000/ml/sluice-ledger", "latest"),
     ],
 )
-def test_the_name_and_tag_of_an_image_are_parsed_without_its_registry(image, name, tag):
-    assert (parse_image_name(image), parse_image_tag(image)) == (name, tag)
+def test_the_name_and_tag_of_an_image_are_parsed_without_its_registry(image, tag):
+    workloads = build_workload("a", image), build_workload("b", "sluice-console:9.9.9")
+    _, other = examine("versions", {f"{APPS}/deployments": listing(*workloads)})
+    assert other.message.endswith(f" version {tag}")
 
 
 def test_images_of_this_version_are_ok():

@@ -4,9 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from sluice.services.doctor.reader import Body
 from sluice.services.doctor.result import CheckResult, CheckStatus
-from sluice.services.doctor.workloads import check_release, find_pod_problem
 from support.cli.printed import find_numbers
 from support.kube.canned_api import (
     APPS,
@@ -29,9 +27,9 @@ def deployment(ready: int = 0, **status: Any) -> dict[str, Any]:
     }
 
 
-def pod(*states: dict[str, Any], **status: Any) -> Body:
+def pod(*states: dict[str, Any], **status: Any) -> dict[str, Any]:
     metadata = {"name": "sluice-ledger-1", "labels": {**LABELS, "pod-template-hash": "x"}}
-    return Body(metadata=metadata, status={"containerStatuses": list(states), **status})
+    return {"metadata": metadata, "status": {"containerStatuses": list(states), **status}}
 
 
 def container(**state: Any) -> dict[str, Any]:
@@ -58,7 +56,7 @@ def judged(workload: dict[str, Any], *pods: dict[str, Any], log: Any = FORBIDDEN
         f"{NAMESPACED}/pods": listing(*pods),
         f"{NAMESPACED}/pods/sluice-ledger-1/log": log,
     }
-    (found,) = examine(check_release, answers)
+    (found,) = examine("release", answers)
     return found
 
 
@@ -142,17 +140,15 @@ def test_a_running_container_that_is_not_ready_suggests_reading_its_log():
 
 
 def test_an_evicted_pod_is_reported_with_the_reason():
-    found = find_pod_problem(
-        pod(phase="Failed", reason="Evicted", message="low on ephemeral-storage")
-    )
-    assert found is not None
-    assert found.message == "low on ephemeral-storage"
+    evicted = pod(phase="Failed", reason="Evicted", message="low on ephemeral-storage")
+    found = judged(deployment(), evicted)
+    assert (found.status, found.object) == (CheckStatus.FAILURE, "pod sluice-ledger-1")
+    assert found.message.startswith("low on ephemeral-storage (")
 
 
 def test_a_ready_pod_has_no_problem():
-    assert (
-        find_pod_problem(pod(container(state={"running": {}}, ready=True, restartCount=9))) is None
-    )
+    ready = pod(container(state={"running": {}}, ready=True, restartCount=9))
+    assert judged(deployment(), ready).object == "deployment sluice-ledger"
 
 
 def test_a_workload_that_cannot_create_pods_is_reported_with_the_reason():
@@ -178,7 +174,7 @@ def judged_by_helm(states: list[dict[str, Any]]) -> CheckResult:
         f"{APPS}/deployments": listing(deployment()),
         f"{NAMESPACED}/secrets": listing(*states),
     }
-    found, _ = examine(check_release, answers)
+    found, _ = examine("release", answers)
     return found
 
 
@@ -209,7 +205,7 @@ def test_a_deployed_helm_release_is_ok():
 def test_a_missing_release_suggests_installing_it_or_listing_the_others(others, command):
     selector = "app.kubernetes.io/part-of=sluice,app.kubernetes.io/instance"
     path = f"{APPS}/deployments?labelSelector={selector}"
-    (found,) = examine(check_release, {path: listing(*others)})
+    (found,) = examine("release", {path: listing(*others)})
     assert (found.status, found.next_command) == (CheckStatus.FAILURE, command)
 
 
