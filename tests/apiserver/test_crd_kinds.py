@@ -11,12 +11,7 @@ import yaml
 from sluice_core.api.crd import RESOURCES, build_schema
 from sluice_core.api.load import parse, parse_template
 from sluice_core.api.status import (
-    ConditionStatus,
-    GateStatus,
     ModelDeploymentStatus,
-    RevisionStatus,
-    StepStatus,
-    TrafficStatus,
 )
 from sluice_core.api.v1alpha1 import Spec
 from support.admission.objects import action, deployment, run
@@ -27,27 +22,37 @@ from support.kube.sluice_kinds import MANIFESTS, Admission, install_kinds, resou
 SAMPLES = sorted((MANIFESTS / "samples").glob("*.yaml"))
 ACTIONS = [s for s in snippets("yaml") if "kind: RolloutAction" in s.text]
 AT = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=UTC)
-STATUS = ModelDeploymentStatus(
-    observed_generation=1,
-    phase="Progressing",
-    message="Waiting for slo; 240 s left",
-    since=AT,
-    stable=RevisionStatus(name="churn-11111111", uri="models:/churn/1", model="churn/1"),
-    candidate=RevisionStatus(name="churn-22222222", uri="models:/churn/2", model="churn/2"),
-    attempt=2,
-    step=StepStatus(index=1, total=4, title="analysis", display="2/4 analysis", since=AT),
-    traffic=TrafficStatus(desired_weight=10, observed_weight=7, peak_weight=10, epoch=5),
-    verdict="1 safe, 1 open",
-    gates=(GateStatus(name="slo", verdict="Safe", samples=412, estimate=0.1, e_harm=1e-17),),
-    conditions=(
-        ConditionStatus(
-            type="Ready",
-            status="True",
-            reason="StableServes",
-            last_transition_time=AT,
-            observed_generation=1,
-        ),
-    ),
+STATUS = ModelDeploymentStatus.model_validate(
+    {
+        "observedGeneration": 1,
+        "phase": "Progressing",
+        "message": "Waiting for slo; 240 s left",
+        "since": AT,
+        "stable": {"name": "churn-11111111", "uri": "models:/churn/1", "model": "churn/1"},
+        "candidate": {"name": "churn-22222222", "uri": "models:/churn/2", "model": "churn/2"},
+        "attempt": 2,
+        "step": {
+            "index": 1,
+            "total": 4,
+            "title": "analysis",
+            "display": "2/4 analysis",
+            "since": AT,
+        },
+        "traffic": {"desiredWeight": 10, "observedWeight": 7, "peakWeight": 10, "epoch": 5},
+        "verdict": "1 safe, 1 open",
+        "gates": [
+            {"name": "slo", "verdict": "Safe", "samples": 412, "estimate": 0.1, "eHarm": 1e-17}
+        ],
+        "conditions": [
+            {
+                "type": "Ready",
+                "status": "True",
+                "reason": "StableServes",
+                "lastTransitionTime": AT,
+                "observedGeneration": 1,
+            }
+        ],
+    }
 )
 
 

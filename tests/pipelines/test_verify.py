@@ -11,7 +11,7 @@ from sluice_cli.main import app
 from sluice_components.registry import connect
 from sluice_package.package import ModelPackage
 from sluice_package.seal import seal
-from sluice_pipelines.errors import RecordError
+from sluice_pipelines.errors import PipelineError
 from sluice_pipelines.runner import TrainingResult
 from sluice_pipelines.verification import STEPS, make_again
 from sluice_pipelines.workspace import Workspace
@@ -109,7 +109,7 @@ def test_fields_that_an_older_record_lacks_are_reported_and_the_rest_compared(
 def test_a_record_without_parameters_cannot_be_verified(trained, tmp_path):
     package = ModelPackage.open(trained.package_path)
     older = without(package, tmp_path / "older", parameters={"values"})
-    with raises(RecordError, "MissingParameters", "lineage.json", "parameters.values"):
+    with raises(PipelineError, "MissingParameters", "lineage.json", "parameters.values"):
         make_again(older, base=tmp_path)
 
 

@@ -4,13 +4,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
 from sluice_core.api.attestation import AttestationSpec, AttestationType
-from sluice_core.api.governance import KeyUse, TrustedKey
+from sluice_core.api.governance import TrustedKey
 from sluice_core.phase import Phase
 from sluice_core.signing.keys import PrivateKey
 from sluice_core.signing.stage import (
     VALIDITY,
     StageClaim,
-    StageOutcome,
     parse_statement,
     sign_claim,
 )
@@ -30,7 +29,7 @@ KEY_ID = r"\b[0-9a-f]{16}\b"
 
 def trust(key: PrivateKey, name: str = "ci", stage: str = "", **more: Any) -> TrustedKey:
     """Return a policy's entry for a Package key, or for the key of a stage."""
-    use = KeyUse.STAGE if stage else KeyUse.PACKAGE
+    use = "Stage" if stage else "Package"
     return TrustedKey(name=name, use=use, stage=stage or None, public_key=key.public.pem, **more)
 
 
@@ -44,7 +43,7 @@ def attest_stage(
         "namespace": "team",
         "deployment": "churn",
         "attempt": 2,
-        "result": StageOutcome.PASSED,
+        "result": "Passed",
         "soak_seconds": 2 * 86_400,
         "ended_at": now - timedelta(days=2),
         "signed_at": now,

@@ -18,7 +18,7 @@ from sklearn.linear_model import LinearRegression, LogisticRegression
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer
 from sluice_components.imported.verification import read_saved_versions
-from sluice_package.imported.description import Format, Storage
+from sluice_package.imported.description import Storage
 from support.models.environments import install_library
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN, Import
 
@@ -232,7 +232,7 @@ def test_the_version_of_scikit_learn_does_not_cover_custom_code(tmp_path, step, 
 
 
 def test_a_requirement_does_not_hide_the_version_that_saved_the_model(tmp_path):
-    storage = Storage(format=Format.PICKLE, path=save_as_older(fit(), tmp_path).name)
+    storage = Storage(format="pickle", path=save_as_older(fit(), tmp_path).name)
     (tmp_path / "requirements.txt").write_text(f"scikit-learn=={sklearn.__version__}\n")
 
     assert read_saved_versions(tmp_path, storage) == {"scikit-learn": "1.4.2"}
@@ -306,7 +306,7 @@ def test_constraints_record_versions(tmp_path):
     (tmp_path / "requirements.txt").write_text("pandas\nnumpy==1.26.4\n-c constraints.txt")
     (tmp_path / "constraints.txt").write_text("pandas==1.5.3\n")
 
-    saved = read_saved_versions(tmp_path, Storage(format=Format.PYFUNC, path="."))
+    saved = read_saved_versions(tmp_path, Storage(format="pyfunc", path="."))
 
     assert saved == {"pandas": "1.5.3", "numpy": "1.26.4"}
 

@@ -15,7 +15,7 @@ from sklearn.impute import SimpleImputer
 from sklearn.linear_model import LogisticRegression
 from sklearn.pipeline import make_pipeline
 from sklearn.preprocessing import FunctionTransformer, StandardScaler
-from sluice_package.imported.description import Format, Storage
+from sluice_package.imported.description import Storage
 from sluice_package.imported.flavours import SourceModel
 from support.models.importing import INPUTS, LIVE, SAMPLE, TRAIN, Import
 
@@ -115,7 +115,7 @@ def test_a_setting_of_the_models_code_applies_only_to_it_and_in_every_thread(tmp
     (tmp_path / "model.pkl").write_bytes(b"creporting\nReporter\n)R.")
 
     with sklearn.config_context(), ThreadPoolExecutor() as pool:
-        model = SourceModel(tmp_path, Storage(format=Format.PICKLE, path="model.pkl", code="code"))
+        model = SourceModel(tmp_path, Storage(format="pickle", path="model.pkl", code="code"))
 
         assert pool.submit(model.call, "predict", None).result() == "pandas"
         assert sklearn.get_config()["transform_output"] == "default"

@@ -2,7 +2,7 @@
 
 import random
 
-from sluice_ledger.records import Conflicts, KpiOutcomes, PairedPredictions, PredictedClasses
+from sluice_ledger.records import Conflicts
 from support.ledger.outcomes import kpi_outcomes, paired_predictions, predicted_classes
 from support.ledger.rows import answered, happened
 
@@ -28,8 +28,8 @@ def test_class_counts_since_a_cursor_include_only_new_predictions(ledger):
     second = predicted_classes(ledger, "churn", STABLE, first.cursor)
 
     assert second.counts == (("yes", 1),)
-    nothing = PredictedClasses(counts=(), rest=0, cursor=second.cursor)
-    assert predicted_classes(ledger, "churn", STABLE, second.cursor) == nothing
+    third = predicted_classes(ledger, "churn", STABLE, second.cursor)
+    assert (third.counts, third.rest, third.cursor) == ((), 0, second.cursor)
 
 
 def test_only_the_most_common_classes_are_listed_and_none_is_lost(ledger):
@@ -57,8 +57,8 @@ def test_pairs_agree_or_differ_without_a_label(ledger):
     ledger.append_predictions([answered("r2"), answered("r4")])
     second = paired_predictions(ledger, "churn", STABLE, CANDIDATE, first.cursor)
 
-    assert first == PairedPredictions(same=1, different=0, cursor=2)
-    assert second == PairedPredictions(same=0, different=1, cursor=6)
+    assert (first.same, first.different, first.cursor) == (1, 0, 2)
+    assert (second.same, second.different, second.cursor) == (0, 1, 6)
     turned = paired_predictions(ledger, "churn", CANDIDATE, STABLE, 0)
     assert (turned.same, turned.different) == (1, 1)
     assert paired_predictions(ledger, "churn", STABLE, CANDIDATE, second.cursor).different == 0
@@ -72,7 +72,7 @@ def test_events_count_only_for_predictions_that_users_saw(ledger):
 
     seen = kpi_outcomes(ledger, "churn", STABLE, "purchase", 0)
 
-    assert seen == KpiOutcomes(count=2, total=5.0, squares=13.0, cursor=4)
+    assert (seen.count, seen.total, seen.squares, seen.cursor) == (2, 5.0, 13.0, 4)
     assert kpi_outcomes(ledger, "churn", STABLE, "purchase", 3).count == 1
     assert kpi_outcomes(ledger, "churn", CANDIDATE, "purchase", 0).count == 0
     assert kpi_outcomes(ledger, "churn", STABLE, "complaint", 0).count == 0

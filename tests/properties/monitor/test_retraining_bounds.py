@@ -6,7 +6,7 @@ from datetime import timedelta
 from functools import partial
 
 import pytest
-from sluice_core.api.trainingrun import Cause, Fingerprints, TrainingState
+from sluice_core.api.trainingrun import Fingerprints, TrainingState
 from sluice_kube.errors import UnavailableError
 from sluice_monitor.retraining.launcher import Report, Task
 from sluice_monitor.retraining.retrainer import Retrainer
@@ -75,9 +75,9 @@ class Storm(ScriptedLauncher):
         assert not body["spec"].get("suspend")
         if count_if("repeated", name in self.starts and not run.spec.force):
             assert self.now - self.starts[name] >= INTERVAL
-        if count_if("automatic", run.spec.cause is not Cause.MANUAL):
+        if count_if("automatic", run.spec.cause != "Manual"):
             assert (name, run.spec.fingerprints) not in self.faults
-        if count_if("drift", run.spec.cause is Cause.DRIFT):
+        if count_if("drift", run.spec.cause == "Drift"):
             self.by_incident[run.spec.incident] += 1
             assert self.by_incident[run.spec.incident] <= PER_INCIDENT
         self.starts[name] = self.now

@@ -37,6 +37,12 @@ def sluice(
     return subprocess.CompletedProcess(typed, code, *texts)
 
 
+def complete(folder: Path, line: str, **variables: str) -> list[str]:
+    """Return what bash would offer for the last word of a command line."""
+    words = {"COMP_WORDS": f"sluice {line}", "COMP_CWORD": str(len(line.split(" ")))}
+    return sluice(folder, _SLUICE_COMPLETE="complete_bash", **words, **variables).stdout.split()
+
+
 def exit_code() -> int:
     try:
         main()

@@ -4,10 +4,12 @@ from pathlib import Path
 from typing import Any
 
 import pandas as pd
+from sluice_components.errors import ProjectError
 from sluice_components.evaluate.stage import evaluate_plain
 from sluice_components.ingest.stage import ingest_plain
 from sluice_components.package.stage import package_plain
 from sluice_components.project.config import Project
+from sluice_components.project.load import load_project
 from sluice_components.refit.stage import refit_plain
 from sluice_components.split.stage import split_plain
 from sluice_components.train.stage import train_plain
@@ -32,6 +34,17 @@ def build_project(rows: pd.DataFrame, target: str, /, **sections: Any) -> Projec
         "estimator": {"class": f"sklearn.linear_model.{kind}"},
     }
     return Project.model_validate(defaults | sections)
+
+
+def list_problems(project: Project, folder: Path):
+    """Return the problems that loading the project from a file reports."""
+    file = folder / "sluice.yaml"
+    file.write_text(project.model_dump_json(by_alias=True, exclude_unset=True))
+    try:
+        load_project(file)
+    except ProjectError as error:
+        return error.problems
+    return ()
 
 
 def fit_model(project: Project, folder: Path) -> tuple[dict[str, Any], dict[str, Any]]:

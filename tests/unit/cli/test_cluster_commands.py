@@ -28,7 +28,7 @@ from sluice_components.materialize.stage import fill_package_plain
 from sluice_components.project.load import load_project
 from sluice_components.register.stage import RegistryLocation, register
 from sluice_components.registry import connect as connect_registry
-from sluice_components.registry_address import Addresses, find_addresses
+from sluice_components.registry_address import find_addresses
 from sluice_core.api.load import load
 from sluice_core.user import find_login
 from sluice_features.online import open_store
@@ -928,7 +928,8 @@ def test_a_separate_registry_is_opened_with_its_tracking_server(cluster):
     cluster.install(objects)
     before = dict(os.environ)
     with connect(Target(kubeconfig=cluster.api.write_kubeconfig(), namespace=NAMESPACE)) as opened:
-        assert find_addresses(opened.open_registry()) == Addresses(tracking=runs, registry=models)
+        found = find_addresses(opened.open_registry())
+        assert (found.tracking, found.registry) == (runs, models)
         assert os.environ["MLFLOW_WORKSPACE"] == "risk"
     assert dict(os.environ) == before
 

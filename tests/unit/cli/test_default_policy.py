@@ -15,10 +15,9 @@ from sluice.services.policy.label_options import parse_label_options
 from sluice.services.rollouts.hypotheses import describe_harm, describe_safety
 from sluice_components.evaluate.performance import measure_performance
 from sluice_components.holdout_predictions import RegressionPredictions
-from sluice_core.api.load import parse_documents
+from sluice_core.api.load import parse_documents, parse_template
 from sluice_core.api.metric import COMPARISONS
 from sluice_core.api.v1alpha1 import Gate
-from sluice_core.api.validation.validate import validate_gates
 from sluice_core.errors import SpecError
 from sluice_core.types import Pairs, Verdict, Window
 from sluice_judge.evidence import Evidence
@@ -27,6 +26,7 @@ from sluice_judge.update import update_all
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS, estimate_labels
 from sluice_package.segments import SegmentColumn, SegmentPerformance
 from sluice_package.sketch import CategorySketch
+from support.admission.objects import template
 from support.messages import assert_message
 
 
@@ -44,9 +44,8 @@ def package(classes=(500, 500), objective=None, **metrics):
 
 
 def parse(written):
-    gate = Gate.model_validate(yaml.safe_load(f"{{name: {written.name}, {written.fields}}}"))
-    assert validate_gates((gate,)) == ()
-    return gate
+    gate = yaml.safe_load(f"{{name: {written.name}, {written.fields}}}")
+    return parse_template(template(gate)).spec.gates[0]
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,6 @@ import sys
 
 import pytest
 import sluice as api
-from sluice.services.audit_log.verification import verify_installation
-from sluice.services.erasure.ledger import erase_spools
 from sluice.services.erasure.procedure import reapply_if_restored
 from sluice.services.erasure.receipt import Erasure, hide_subjects
 from sluice.services.installation.target import Target
@@ -88,7 +86,7 @@ def test_one_command_leaves_no_trace_and_is_recorded_without_the_subject(shop):
     traces = [text.encode() in content for one in (ANN, BOB) for text in (one, digest_user(one))]
     assert traces == [False, False, True, True]
     assert entry.id == receipt["id"]
-    assert verify_installation(Target(home=shop / ".sluice")).passed
+    assert sluice(shop, "audit", "verify").returncode == 0
 
 
 def test_nothing_is_erased_without_a_confirmation(shop, monkeypatch):
@@ -248,12 +246,12 @@ def test_a_damaged_copy_of_the_list_is_reported(shop):
     assert f"{file.name} is not a valid part" in done.stderr
 
 
-def test_a_quarantined_line_about_two_people_is_erased_by_either(tmp_path):
-    (spool := tmp_path / "spool").mkdir()
+def test_a_quarantined_line_about_two_people_is_erased_by_either(shop):
+    (spool := shop / ".sluice" / "spool").mkdir()
     both = join_subjects(digest_user(BOB), digest_user(ANN))
     (spool / "one.damaged").write_text(f'{{"row_subject":"{both}"}}\n')
-    erasure = Erasure(target=Target(home=tmp_path), erasures=ErasureList.of([ANN]))
-    assert erase_spools(erasure).counts == {"quarantined_lines": 1}
+
+    assert erase(shop, ANN, "--yes")["spool"]["counts"] == {"quarantined_lines": 1}
 
 
 def test_an_id_that_differs_only_in_leading_zeros_is_reported_and_kept(shop):

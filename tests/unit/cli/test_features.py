@@ -12,7 +12,6 @@ import sluice as api
 from sluice.services.features import catalog
 from sluice.services.features.filling import FillRequest, fill_repeatedly
 from sluice.services.features.inventory import Scope
-from sluice.services.features.store_access import complete_views
 from sluice.services.installation.target import Target
 from sluice.services.server.views import fill_on_resolve, refill_regularly, refill_views
 from sluice_components.project.load import load_project
@@ -21,7 +20,7 @@ from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_ledger.audit.folder import EventFolder
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.local_mode.home import Home
-from support.cli.command_line import sluice
+from support.cli.command_line import complete, sluice
 from support.data.people import ERASED, write_people
 from support.eventually import eventually
 from support.features.projects import PROJECT, build_deployment, write_package, write_project
@@ -89,7 +88,7 @@ def test_views_are_listed_filled_and_read(shop):
     assert (profile["values"], spending["values"]) == ({"plan": "gold"}, {"spent_7d": 15.0})
     assert "plan  (missing)" in sluice(shop, "features", "get", "customer=1").stdout
     assert "unknown entity" in sluice(shop, "features", "get", "customer_id=9").stdout
-    assert complete_views(Target(), "", "s") == ["spending"]
+    assert complete(shop, "features fill s") == ["spending"]
     assert "--store [NewerCopyExists]" in fail(shop, "fill", "spending", "--at", "2024-01-01")
     assert [one["state"] for one in run(shop, "fill", "spending")] == ["ok"]
 

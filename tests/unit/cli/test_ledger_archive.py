@@ -6,8 +6,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from sluice.services.installation.local.archive import configure_archive
-from sluice.services.installation.target import Target
+from sluice import Client
 from sluice_ledger.batch import digest_user
 from sluice_ledger.sqlite.store import SqliteLedger
 from sluice_operator.controller.recording import describe_archive
@@ -101,8 +100,8 @@ def test_a_plan_forecasts_the_disk_and_samples_rare_classes_at_a_higher_rate(tmp
 @pytest.mark.filterwarnings("ignore:There is no deployment")
 def test_concurrent_commands_keep_all_their_sample_rates(tmp_path):
     def configure(location, name, rate):
-        target = Target(home=tmp_path / ".sluice", is_home_given=True)
-        return configure_archive(target, location, sample_rate=rate, deployment=name, flush=False)
+        client = Client(home=tmp_path / ".sluice")
+        return client.configure_archive(location, sample_rate=rate, deployment=name)
 
     rates = {f"shop-{number}": number / 100 for number in range(1, 25)}
     configure(str(tmp_path / "lake"), None, None)

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from sluice import Client
 from sluice.services.installation.choice import choose_installation
-from sluice.services.installation.local.retention import set_retention
 from sluice.services.installation.target import Target
 from sluice_core.api.v1alpha1 import Spec
 from sluice_package.seal import seal
@@ -173,7 +173,7 @@ def test_a_verdict_beyond_the_time_limit_is_reported_with_remedies(tmp_path):
 
 
 def test_a_maturity_beyond_the_retention_is_reported(tmp_path):
-    set_retention(Target(home=tmp_path / ".sluice"), 30)
+    Client(home=tmp_path / ".sluice").set_retention(30)
     gate = DETECTION | {"labels": {"maturity": "1440h", "default": "ok"}}
     forecast = plan_shadow(tmp_path, gate)["gates"][0]["forecast"]
     assert (forecast["isReachable"], forecast["limitDays"]) == (False, 87)

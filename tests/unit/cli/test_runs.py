@@ -9,7 +9,7 @@ from sluice.services.installation.registry import tracking_uri
 from sluice_cli.main import app
 from sluice_cli.output import console
 from sluice_components.errors import AcceptanceError
-from sluice_components.evaluation_report import Search, Trial
+from sluice_components.evaluation_report import Search
 from sluice_components.package.stage import package
 from sluice_components.register import mlflow_run
 from sluice_components.register.stage import RegistryLocation, register
@@ -37,9 +37,16 @@ TRIED = Search(
     metric="roc_auc",
     folds=5,
     trials=[
-        Trial(estimator="a.B", parameters={"C": 1}, value=0.71234, folds=5, seconds=1),
-        Trial(estimator="a.B", parameters=WEIGHTS, value=0.6, folds=5, seconds=1),
-        Trial(estimator="c.D", parameters={}, value=None, folds=0, seconds=1, error="no"),
+        {"estimator": "a.B", "parameters": {"C": 1}, "value": 0.71234, "folds": 5, "seconds": 1},
+        {"estimator": "a.B", "parameters": WEIGHTS, "value": 0.6, "folds": 5, "seconds": 1},
+        {
+            "estimator": "c.D",
+            "parameters": {},
+            "value": None,
+            "folds": 0,
+            "seconds": 1,
+            "error": "no",
+        },
     ],
 )
 

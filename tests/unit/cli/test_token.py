@@ -9,10 +9,10 @@ from functools import partial
 import pytest
 from sluice.services.installation.local.router import find_router
 from sluice.services.installation.target import Target
-from sluice.services.serving.tokens import complete_clients, create_token, revoke_tokens
+from sluice.services.serving.tokens import create_token
 from sluice_operator.local_mode.home import Home
 from sluice_operator.local_mode.lock import hold_lock
-from support.cli.command_line import sluice
+from support.cli.command_line import complete, sluice
 from support.cli.printed import assert_error, assert_line
 from support.local.simulated import wanted
 from support.messages import assert_message
@@ -52,7 +52,7 @@ def test_only_the_token_is_printed_and_its_digest_is_stored_in_the_configured_se
     assert hashlib.sha1(token.encode(), usedforsecurity=False).hexdigest() in kept
     assert token[-20:] not in kept
     assert "shop" in run("token", "list", "churn").stdout
-    assert complete_clients(Target(home=home.root), "churn", "s") == ["shop"]
+    assert complete(home.root.parent, "token revoke churn s") == ["shop"]
 
 
 def test_a_token_that_protects_nothing_yet_comes_with_a_warning(run, apply):
@@ -121,8 +121,8 @@ def test_on_a_full_disk_tokens_can_be_revoked_but_not_created(run, home):
         run("token", "create", "churn", client)
     fresh = home.locate_tokens("sluice-tokens", "churn").with_name(f".churn.{os.getpid()}.new")
     fresh.symlink_to("/dev/full")
-    revoke_tokens(Target(home=home.root), "churn", "shop", None)
+    assert run("token", "revoke", "churn", "shop").returncode == 0
     fresh.symlink_to("/dev/full")
-    with pytest.raises(OSError, match="No space"):
-        create_token(Target(home=home.root), "churn", "web")
+    refused = run("token", "create", "churn", "web")
+    assert (refused.returncode, refused.stdout, "No space" in refused.stderr) == (1, "", True)
     assert [one["client"] for one in list_tokens(run)] == ["crm"]

@@ -7,12 +7,11 @@ from pathlib import Path
 import pytest
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.actions import wait_for_result
-from sluice.services.rollouts.completion import complete_names
 from sluice_cli.rollouts import CARRIED_OUT, IGNORED, report_result
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
-from support.cli.command_line import sluice
+from support.cli.command_line import complete, sluice
 from support.cli.printed import assert_line
 from support.local.simulated import NAME, SimulatedLaptop, revision_name
 from support.messages import assert_message, raises
@@ -69,7 +68,7 @@ def test_unrelated_damaged_objects_block_no_completion_action_or_replay(laptop, 
         folder.mkdir(parents=True, exist_ok=True)
         (folder / "broken.json").write_text("{")
     caplog.clear()
-    assert NAME in complete_names(Target(home=home.root), "")
+    assert NAME in complete(home.root, "rollout get ", SLUICE_HOME=str(home.root))
     assert not caplog.records
     with raises(SpecError, "DeploymentNotFound", "misspelt", NAME):
         home.rollouts.find("misspelt")

@@ -1,6 +1,7 @@
 """The objective of a project, from its draft to the package and the champion comparison."""
 
 from functools import partial
+from types import SimpleNamespace
 
 import numpy as np
 import pandas as pd
@@ -9,9 +10,8 @@ from scipy.special import expit, logit
 from sklearn.tree import DecisionTreeClassifier
 from sluice_components.draft.infer import infer_project
 from sluice_components.errors import AcceptanceError, ProjectError, TargetError
-from sluice_components.project.load import build_project as parse_project
+from sluice_components.project.load import load_project
 from sluice_components.project.source import Source
-from sluice_components.project.yaml_document import parse_document
 from sluice_components.register.checks import read_evaluation, require_accepted
 from sluice_components.train.threshold import ThresholdPlan, choose_threshold, tune_threshold
 from sluice_package.model_loader import load_model
@@ -19,7 +19,6 @@ from sluice_package.objective import (
     Costs,
     Goal,
     Objective,
-    infer_objective,
     read_objective,
 )
 from sluice_package.reference import Reference
@@ -51,6 +50,17 @@ def refusals(package):
     return "; ".join(read_evaluation(package).refusals)
 
 
+def load(folder, text):
+    (folder / "sluice.yaml").write_text(text)
+    return load_project(folder / "sluice.yaml")
+
+
+def infer(package):
+    """Return the objective of a package from a release that stored none."""
+    parts = {one: getattr(package, one) for one in ("contract", "profile", "metrics", "lineage")}
+    return read_objective(SimpleNamespace(manifest=SimpleNamespace(files=()), **parts))
+
+
 def draft(folder, rows):
     rows.to_csv(folder / "rows.csv", index=False)
     return infer_project("rows", Source(path="rows.csv"), folder, "y").text
@@ -68,7 +78,7 @@ def detector(tmp_path_factory):
 def test_a_draft_detects_a_rare_class_by_its_name_in_training(tmp_path, rare, usual, positive):
     text = draft(tmp_path, ROWS.assign(y=ROWS.y.map({"fraud": rare, "ok": usual})))
 
-    project = parse_project(parse_document(text, "sluice.yaml"), tmp_path)
+    project = load(tmp_path, text)
 
     assert "objective: {goal: detect}" in text
     assert (project.target.positive, project.target.threshold) == (positive, "auto")
@@ -86,7 +96,7 @@ def test_an_invalid_objective_is_explained(tmp_path, keys, message):
     text = draft(tmp_path, ROWS).replace("goal: detect", f"goal: {keys}")
 
     with pytest.raises(ProjectError, match=message):
-        parse_project(parse_document(text, "sluice.yaml"), tmp_path)
+        load(tmp_path, text)
 
 
 @pytest.mark.parametrize(
@@ -140,17 +150,15 @@ def test_the_package_its_card_and_its_report_name_the_objective(detector):
 
 
 def test_an_older_package_gets_the_same_objective_by_inference(detector):
-    parts = detector.contract, detector.profile, detector.metrics, detector.lineage
 
-    assert infer_objective(*parts) == read_objective(detector)
+    assert infer(detector) == read_objective(detector)
 
 
 @pytest.mark.parametrize("threshold", [None, 0.9])
 def test_a_common_positive_class_is_not_detected(tmp_path, threshold):
     model = train(tmp_path, target={"column": "y", "positive": "ok", "threshold": threshold})
-    parts = model.contract, model.profile, model.metrics, model.lineage
 
-    assert (read_objective(model).goal, infer_objective(*parts).goal) == (Goal.CLASSIFY,) * 2
+    assert (read_objective(model).goal, infer(model).goal) == (Goal.CLASSIFY,) * 2
 
 
 @pytest.mark.parametrize("shift", [0, 3], ids=["calibrated", "class weights"])
@@ -245,7 +253,7 @@ def test_a_forecast_that_halves_the_total_is_rejected(tmp_path):
     new = train(tmp_path / "b", rows, train(tmp_path / "a", rows), estimator=median, champion=rule)
 
     assert "of the true total" in refusals(new)
-    inferred = infer_objective(new.contract, new.profile, new.metrics, new.lineage)
+    inferred = infer(new)
     assert inferred.loss == read_objective(new).loss == "absolute"
     assert inferred.error_cap == pytest.approx(read_objective(new).error_cap, rel=0.4)
 

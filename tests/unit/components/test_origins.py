@@ -12,7 +12,6 @@ from sluice_components.origins.choice import Variant, choose_variant
 from sluice_components.origins.stage import validate_history
 from sluice_components.split_plan import parse_plan
 from sluice_components.train.recent_rows import select_recent
-from sluice_package.history import Cause
 from sluice_package.objective import Goal, Objective
 from sluice_pipelines.arguments import build_arguments
 from support.models.stages import build_project
@@ -134,7 +133,7 @@ def test_rewritten_rows_are_measured_again_and_prove_nothing(validate, column):
     first, rows = validate(draw()), draw(207)
     rows.loc[24 * 100, column] += 1
     second = validate(rows, champion=first)
-    assert (second.proof.verdict, second.proof.cause) == (None, Cause.REWRITTEN_ROWS)
+    assert (second.proof.verdict, second.proof.cause) == (None, "RewrittenRows")
     assert all(
         one.end <= rows["time"][2400].date() for one in second.origins if one in first.origins
     )
@@ -150,7 +149,7 @@ def test_late_labels_of_the_newest_rows_keep_the_proof(validate):
 
 def test_a_short_history_costs_no_fit(validate, fitted):
     found = validate(draw(31))
-    assert (found.proof.verdict, found.proof.cause, fitted) == (None, Cause.SHORT_HISTORY, [])
+    assert (found.proof.verdict, found.proof.cause, fitted) == (None, "ShortHistory", [])
 
 
 @pytest.mark.parametrize(
@@ -166,7 +165,7 @@ def test_stray_and_missing_times_do_not_fail_the_training(validate, rows, time, 
 @pytest.mark.parametrize(("day", "verdict"), [(60, "Safe"), (170, None)])
 def test_only_a_recent_gap_prevents_a_proof(validate, day, verdict):
     found = validate(draw().drop(index=range(24 * day, 24 * (day + 21))))
-    assert (found.proof.verdict, found.proof.cause) == (verdict, None if verdict else Cause.GAP)
+    assert (found.proof.verdict, found.proof.cause) == (verdict, None if verdict else "Gap")
 
 
 def test_a_failed_fit_prevents_a_proof_and_is_retried(validate, monkeypatch):
@@ -180,7 +179,7 @@ def test_a_failed_fit_prevents_a_proof_and_is_retried(validate, monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(fits, "train", fail_once)
         failed = validate(draw())
-    assert (failed.proof.verdict, failed.proof.cause) == (None, Cause.FIT_FAILED)
+    assert (failed.proof.verdict, failed.proof.cause) == (None, "FitFailed")
     assert validate(draw(), latest=failed).proof.verdict == "Safe"
 
 
@@ -226,7 +225,7 @@ def test_rules_and_the_label_delay_are_not_part_of_the_recipe(validate):
 )
 def test_a_model_that_the_origins_do_not_simulate_has_no_proof(validate, sections):
     found = validate(draw(), **sections)
-    assert (found.proof.verdict, found.proof.cause) == (None, Cause.UNSUPPORTED)
+    assert (found.proof.verdict, found.proof.cause) == (None, "Unsupported")
     assert found.origins
 
 

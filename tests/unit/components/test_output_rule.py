@@ -16,7 +16,6 @@ from sluice_components.predict.job import BatchJob, Locations, ModelChoice
 from sluice_components.predict.stage import predict
 from sluice_components.project.source import Source
 from sluice_components.project.target import Target
-from sluice_components.project.validation import check_positive_class
 from sluice_components.split.target import require_positive_class
 from sluice_package.contract import Contract
 from sluice_package.model_loader import load_model
@@ -25,7 +24,7 @@ from sluice_package.portable.session import Outputs, SessionError
 from sluice_package.predictor import Predictor, load_predictor
 from sluice_pipelines.verification import make_again
 from support.messages import raises
-from support.models.stages import build_project, run_stages
+from support.models.stages import build_project, list_problems, run_stages
 
 RANDOM = np.random.default_rng(3)
 USAGE = RANDOM.normal(0, 1, 400).round(3)
@@ -163,9 +162,9 @@ def test_the_positive_class_must_be_one_of_two(classes, code):
         require_positive_class(pd.DataFrame({"y": classes}), Target(column="y", positive="c"))
 
 
-def test_a_regression_takes_no_threshold():
+def test_a_regression_takes_no_threshold(tmp_path):
     project = build_project(SCORES, "score", target={"column": "score", "threshold": 0.3})
-    (problem,) = check_positive_class(project.columns, project.target)
+    (problem,) = list_problems(project, tmp_path)
     assert (problem.path, problem.code) == (("target", "threshold"), "RequiresTwoClasses")
 
 

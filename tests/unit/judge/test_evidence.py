@@ -3,9 +3,10 @@
 import json
 
 import pytest
-from sluice_judge.evidence import Evidence, EvidenceFormatError
+from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.update import update
+from sluice_kube.errors import SluiceError
 from support.messages import raises
 from support.rollout.gate_windows import arms
 
@@ -44,10 +45,10 @@ def test_empty_evidence_round_trips():
     ],
 )
 def test_malformed_evidence_is_rejected_with_its_field(change, complaint):
-    with raises(EvidenceFormatError, "EvidenceFormat", complaint):
+    with raises(SluiceError, "EvidenceFormat", complaint):
         Evidence.from_json(Evidence().to_json() | change)
 
 
 def test_a_value_that_is_not_an_object_is_rejected():
-    with raises(EvidenceFormatError, "EvidenceFormat", "evidence"):
+    with raises(SluiceError, "EvidenceFormat", "evidence"):
         Evidence.from_json([1, 2])

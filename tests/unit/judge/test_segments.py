@@ -21,7 +21,6 @@ from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.segment_e_values import SegmentTests, compute_limits
 from sluice_judge.segment_evidence import ColumnEvidence
 from sluice_judge.segment_findings import (
-    find_harmed_segment,
     list_findings,
     list_unjudged_columns,
 )
@@ -61,6 +60,12 @@ def list_verdicts(evidence, test=PAIRED):
     return {one.value: one.verdict.value for one in list_findings(test, evidence)}
 
 
+def find_harmed(test, evidence):
+    (harmed,) = (one for one in list_findings(test, evidence) if one.verdict is Verdict.HARM)
+    assert explain(test, evidence).params["value"] == harmed.value
+    return harmed
+
+
 def build_window(test, **rates):
     """Each segment is (labels, stable's rate, the candidate's rate) of independent errors of 1."""
     segments = []
@@ -83,7 +88,7 @@ def test_harm_in_one_segment_outweighs_a_gain_overall():
     window = paired_window(GOOD, pairs("b", 400, worse=100, better=10))
     assert update(PAIRED, Evidence(), window).verdict is Verdict.SAFE
     evidence = update(PAIRED, start(), window)
-    harmed = find_harmed_segment(PAIRED, evidence)
+    harmed = find_harmed(PAIRED, evidence)
     assert (harmed.value, harmed.share, harmed.stable, harmed.candidate) == ("b", 0.1, 0.975, 0.75)
     assert_message(explain(PAIRED, evidence), "group=b", "4,000")
     assert list_verdicts(reset_safety(evidence)) == {"a": "Inconclusive", "b": "Harm"}
@@ -104,7 +109,7 @@ def test_a_segment_that_loses_two_points_is_safe_however_many_labels_arrive():
 @pytest.mark.parametrize("test", OTHER_TESTS.values(), ids=OTHER_TESTS)
 def test_every_kind_of_gate_finds_harm_and_proves_equal_models_safe(test):
     harmed = update(test, start(), build_window(test, a=(9000, 0.2, 0.1), b=(1000, 0.2, 0.6)))
-    assert find_harmed_segment(test, harmed).value == "b"
+    assert find_harmed(test, harmed).value == "b"
     equal = build_window(test, a=(80_000, 0.2, 0.2), b=(10_000, 0.3, 0.3), perfect=(10_000, 0, 0))
     assert update(test, start(), equal).verdict is Verdict.SAFE
 

@@ -9,7 +9,6 @@ from sluice_ledger.label_parser import (
     labels_agree,
     may_be_predicted,
     refusal_reason,
-    texts_match,
 )
 from sluice_package.schema import ColumnType
 from support.messages import assert_message
@@ -68,7 +67,7 @@ def test_a_numeric_label_matches_an_equal_number(prediction, label, same):
 
 
 def test_a_huge_exponent_is_cheap_to_parse():
-    assert not texts_match("1", "1e999999")
+    assert not NUMBERS.is_right("1", "1e999999")
     assert NUMBERS.find_class("1e9999999") is None
 
 
@@ -101,7 +100,7 @@ def test_a_label_is_checked_against_the_known_predictions(words, label, may):
     ],
 )
 def test_without_known_classes_the_prediction_determines_the_parsing(prediction, label, same):
-    assert texts_match(prediction, label) is same
+    assert NUMBERS.is_right(prediction, label) is same
 
 
 def test_a_rejection_lists_the_classes_up_to_a_limit():

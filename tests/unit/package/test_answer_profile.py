@@ -3,7 +3,7 @@ import json
 import numpy as np
 import pytest
 from sluice_package.digest import canonical_json, sha256_of_file
-from sluice_package.errors import ProfileError
+from sluice_package.errors import PackageError
 from sluice_package.manifest import manifest_of
 from sluice_package.package import ModelPackage
 from sluice_package.profile import AnswerProfile, Profile
@@ -36,7 +36,7 @@ def test_numbers_of_a_regression_are_sketched_as_numbers():
 
 
 def test_each_prediction_has_one_confidence():
-    with raises(ProfileError, "LengthMismatch", 1, 2):
+    with raises(PackageError, "LengthMismatch", 1, 2):
         AnswerProfile.from_classes(["a"], UNSURE)
 
 
@@ -50,9 +50,9 @@ def test_merged_profiles_equal_the_profile_of_all_predictions():
 
 
 def test_predictions_of_different_kinds_do_not_merge():
-    with raises(ProfileError, "IncompatibleProfiles"):
+    with raises(PackageError, "IncompatibleProfiles"):
         classified().merge(AnswerProfile.from_classes(["late"]))
-    with raises(ProfileError, "IncompatibleProfiles", "category", "number"):
+    with raises(PackageError, "IncompatibleProfiles", "category", "number"):
         AnswerProfile.from_classes(["late"]).merge(AnswerProfile.from_numbers(SURE))
 
 
@@ -61,7 +61,7 @@ def test_a_profile_keeps_its_predictions_through_json_and_merging():
     assert Profile.model_validate_json(profile.model_dump_json()) == profile
     assert profile.merge(profile).answers.rows == 6
     assert loan_profile().merge(loan_profile()).answers is None
-    with raises(ProfileError, "IncompatibleProfiles"):
+    with raises(PackageError, "IncompatibleProfiles"):
         profile.merge(loan_profile())
 
 

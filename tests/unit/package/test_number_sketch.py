@@ -8,7 +8,7 @@ from sluice_package.buckets import (
     build_counts,
     count_values,
 )
-from sluice_package.errors import ProfileError
+from sluice_package.errors import PackageError
 from sluice_package.sketch import NumberSketch
 from support.messages import raises
 
@@ -62,15 +62,15 @@ def test_the_quantile_of_a_constant_is_the_constant():
 
 
 def test_an_empty_sketch_has_no_quantile():
-    with raises(ProfileError, "InvalidQuantile", 0.5, " 0 "):
+    with raises(PackageError, "InvalidQuantile", 0.5, " 0 "):
         NumberSketch().quantile(0.5)
 
 
 def test_a_quantile_above_one_is_invalid():
-    with raises(ProfileError, "InvalidQuantile", 1.5):
+    with raises(PackageError, "InvalidQuantile", 1.5):
         NumberSketch.from_values(np.ones(3)).quantile(1.5)
 
 
 def test_a_precision_of_another_version_is_rejected():
-    with raises(ProfileError, "InvalidPrecision", 40):
+    with raises(PackageError, "InvalidPrecision", 40):
         build_counts(40, {1: 1})

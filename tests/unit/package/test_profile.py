@@ -1,7 +1,7 @@
 import numpy as np
 import pandas as pd
 import pytest
-from sluice_package.errors import ProfileError
+from sluice_package.errors import PackageError
 from sluice_package.profile import Profile, profile_frame
 from sluice_package.schema import Column, ColumnType, Schema
 from support.messages import raises
@@ -109,28 +109,28 @@ def test_times_are_counted_by_day_in_utc():
 
 
 def test_an_absent_column_is_named():
-    with raises(ProfileError, "MissingColumn", "amount"):
+    with raises(PackageError, "MissingColumn", "amount"):
         profile_frame(loans().drop(columns="amount"), LOAN_CONTRACT.profiled)
 
 
 def test_a_string_among_numbers_is_reported_with_its_column():
-    with raises(ProfileError, "TypeMismatch", " x", "abc", "float"):
+    with raises(PackageError, "TypeMismatch", " x", "abc", "float"):
         column(["1", "abc"], ColumnType.FLOAT)
 
 
 def test_an_invalid_boolean_is_reported_with_its_column():
-    with raises(ProfileError, "TypeMismatch", " x", "'maybe'"):
+    with raises(PackageError, "TypeMismatch", " x", "'maybe'"):
         column(["maybe"], ColumnType.BOOLEAN)
 
 
 def test_profiles_of_different_columns_do_not_merge():
     other = profile_frame(loans(), Schema(columns=LOAN_CONTRACT.input.columns))
-    with raises(ProfileError, "IncompatibleProfiles", "late"):
+    with raises(PackageError, "IncompatibleProfiles", "late"):
         loan_profile().merge(other)
 
 
 def test_profiles_of_different_kinds_do_not_merge():
     number = Profile(rows=1, columns={"x": column([1], ColumnType.FLOAT)})
     text = Profile(rows=1, columns={"x": column([1], ColumnType.STRING)})
-    with raises(ProfileError, "IncompatibleProfiles", " x", "number", "category"):
+    with raises(PackageError, "IncompatibleProfiles", " x", "number", "category"):
         number.merge(text)

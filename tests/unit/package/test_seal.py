@@ -1,7 +1,7 @@
 import json
 from hashlib import sha256
 
-from sluice_package.errors import SealError
+from sluice_package.errors import PackageError
 from sluice_package.manifest import verify
 from sluice_package.profile import profile_frame
 from sluice_package.seal import seal
@@ -79,7 +79,7 @@ def test_one_changed_metric_changes_the_digest(tmp_path):
 
 
 def test_a_folder_without_a_model_is_not_sealed(tmp_path):
-    with raises(SealError, "MissingModelFile", "MLmodel"):
+    with raises(PackageError, "MissingModelFile", "MLmodel"):
         seal_loans(tmp_path)
     assert list(tmp_path.iterdir()) == []
 
@@ -87,7 +87,7 @@ def test_a_folder_without_a_model_is_not_sealed(tmp_path):
 def test_a_profile_without_the_output_is_rejected(tmp_path):
     write_model(tmp_path, loan_model())
     inputs_only = profile_frame(loans(), LOAN_COLUMNS)
-    with raises(SealError, "IncompleteProfile", "late"):
+    with raises(PackageError, "IncompleteProfile", "late"):
         seal(
             tmp_path,
             contract=LOAN_CONTRACT,
@@ -101,7 +101,11 @@ def test_a_profile_without_the_output_is_rejected(tmp_path):
 def test_a_metric_that_is_not_a_number_is_rejected_with_its_file_name(tmp_path):
     write_model(tmp_path, loan_model())
     with raises(
-        SealError, "InvalidJson", "sluice/metrics.json", "NaN", mask=[r"Out of range float[\w :]*"]
+        PackageError,
+        "InvalidJson",
+        "sluice/metrics.json",
+        "NaN",
+        mask=[r"Out of range float[\w :]*"],
     ):
         seal(
             tmp_path,
@@ -117,5 +121,5 @@ def test_a_link_among_the_files_is_rejected(tmp_path):
     write_model(tmp_path / "package", loan_model())
     (tmp_path / "elsewhere").write_text("x")
     (tmp_path / "package" / "notes.txt").symlink_to(tmp_path / "elsewhere")
-    with raises(SealError, "SymbolicLink", "notes.txt"):
+    with raises(PackageError, "SymbolicLink", "notes.txt"):
         seal_loans(tmp_path / "package")

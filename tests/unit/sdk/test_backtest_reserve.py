@@ -1,11 +1,10 @@
 """A policy whose backtest step could never get rows is reported when it is applied."""
 
+import json
+
 import pytest
-from sluice.services.installation.local.apply import apply_documents
-from sluice.services.messages.notices import Listener, listen
 from sluice_components.project.template import commented_template
-from sluice_core.api.load import Documents
-from sluice_core.api.v1alpha1 import ModelDeployment
+from support.cli.command_line import sluice as run_command
 
 API_VERSION = "sluice.dev/v1alpha1"
 KIND = "ModelDeployment"
@@ -25,7 +24,9 @@ def test_retraining_on_all_rows_gives_a_warning(tmp_path, more, count):
         "retraining": {"project": "sluice.yaml"},
     }
     plain = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "loyal"}, "spec": spec}
-    wanted, warnings = Documents(deployments=(ModelDeployment.model_validate(plain),)), []
-    with listen(Listener(warn=warnings.append)):
-        apply_documents(wanted, tmp_path / ".sluice", tmp_path)
-    assert sum("reserve" in one for one in warnings) == count
+    (tmp_path / "loyal.yaml").write_text(json.dumps(plain))
+
+    done = run_command(tmp_path, "apply", "-f", "loyal.yaml")
+
+    assert done.returncode == 0, done.stderr
+    assert sum("reserve" in one for one in done.stderr.splitlines()) == count

@@ -1,6 +1,6 @@
 import pytest
 from sluice_serving.errors import SettingsError
-from sluice_serving.settings import OnRefusedPackage, load_settings, read_on_refused_package
+from sluice_serving.settings import load_settings, read_on_refused_package
 from support.messages import raises
 
 GOOD = {"deployment": "loans", "revision": "loans-1", "digest": "sha256:" + "0" * 64}
@@ -90,5 +90,5 @@ def test_parameters_that_seldon_would_not_write_are_rejected(text):
 
 @pytest.mark.parametrize("extra", [{}, {"refusal": "fail"}, {"refusal": "shrug"}])
 def test_a_rejected_package_fails_the_load_unless_refusal_is_stay(extra):
-    assert read_on_refused_package(extra) is OnRefusedPackage.FAIL
-    assert read_on_refused_package({"refusal": "stay"}) is OnRefusedPackage.STAY
+    assert read_on_refused_package(extra) == "fail"
+    assert read_on_refused_package({"refusal": "stay"}) == "stay"

@@ -1,6 +1,7 @@
 """Scoring a micro-batch, with fake model servers and without a broker."""
 
 import json
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -14,19 +15,16 @@ from sluice_operator.gateway import users as gateway
 from sluice_streams.deployment import STALE_SECONDS, DeploymentWatch
 from sluice_streams.scoring.batch import (
     MAX_STRIKES,
-    BatchScorer,
     ModelUnavailableError,
     Reply,
-    Results,
 )
-from sluice_streams.scoring.messages import Outgoing, list_entries
+from sluice_streams.scoring.messages import Outgoing
 from sluice_streams.scoring.metrics import EDGES_MS
 from sluice_streams.scoring.recorder import read_predictions
 from sluice_streams.scoring.records import Record, RecordParser
-from sluice_streams.scoring.routes import Routes, UserHash, split_records
 from sluice_streams.scoring.scorer import MAX_RECORDS, MIN_RECORDS, Scorer, choose_limit
 from sluice_streams.scoring.shadow import MAX_WAITING_BATCHES
-from sluice_streams.scoring.users import SLOT_MS, UserCounter
+from sluice_streams.scoring.users import SLOT_MS
 from sluice_streams.settings import Settings
 from sluice_streams.worker import Context, WorkerStatus
 from sluice_topics.errors import TopicError
@@ -51,6 +49,7 @@ class FakeModels:
     """How many more calls to each revision fail."""
     reach: int = MAX_RECORDS
     on_call: Callable[[str], object] = str
+    subject: str = ""
 
     def score(self, revision: str, records: Sequence[Record], **_: Any) -> Reply:
         self.on_call(revision)
@@ -63,11 +62,12 @@ class FakeModels:
             raise ModelUnavailableError(revision, "gone", code="ModelUnavailable", is_suspect=True)
         rows = [row for row, outcome in enumerate(outcomes) if not outcome]
         values = [fields[row].get("x", 0) for row in rows]
+        recorded = {"prediction": list(map(str, values)), "confidence": [0.5] * len(rows)}
         return Reply(
             revision=revision,
             rows=rows,
             outputs={"prediction": values},
-            recorded={"prediction": list(map(str, values)), "confidence": [0.5] * len(rows)},
+            recorded=recorded | ({"subject": [self.subject] * len(rows)} if self.subject else {}),
             segments={"region": ["north"] * len(rows)},
             problems=[(row, one, "Bad", "why") for row, one in enumerate(outcomes) if one],
             seconds=0.002,
@@ -104,6 +104,9 @@ class Rig:
         labels["deployment"] = "loans"
         return self.context.registry.get_sample_value(f"sluice_stream_{name}", labels) or 0
 
+    def count_users(self, name: str) -> float:
+        return self.count("users_total", rollout=f"{CANDIDATE}_1", count=name)
+
 
 def to_message(value: Any, offset: int = 0, **more: Any) -> Message:
     raw = json.dumps(value).encode() if isinstance(value, dict) else value
@@ -114,11 +117,11 @@ def to_messages(values: Iterable[Any]) -> list[Message]:
     return [v if isinstance(v, Message) else to_message(v, n) for n, v in enumerate(values)]
 
 
-def score(models: FakeModels, values: Iterable[Any], weight: int = 0) -> Any:
-    stream = Stream.model_validate(STREAM | {"userField": "user"})
-    records, _ = RecordParser(stream, Decoder({})).parse(to_messages(values))
-    routes = Routes(deployment="loans", stable=STABLE, candidate=CANDIDATE, weight=weight)
-    return BatchScorer(models, routes, wait=lambda _: None).score(records)
+def score(models: FakeModels, values: Iterable[Any], **traffic: int) -> Rig:
+    rig = Rig({"userField": "user"}, **traffic)
+    rig.models, rig.context.stop.wait = models, lambda _: False
+    rig.process(values)
+    return rig
 
 
 def test_weight_applies_per_record_and_results_keep_the_input_order() -> None:
@@ -134,10 +137,9 @@ def test_weight_applies_per_record_and_results_keep_the_input_order() -> None:
 
 @pytest.mark.parametrize("has_users", [False, True])
 def test_weight_of_one_percent_gives_the_candidate_one_percent(has_users: bool) -> None:
-    routes = Routes(deployment="loans", stable=STABLE, candidate=CANDIDATE, weight=1)
-    records = [Record(None, str(n), b"", user=str(n) * has_users) for n in range(10_000)]
-    _, served = split_records(records, routes, UserHash(routes.salt))
-    assert 60 < len(served) < 140
+    values = ({"user": n} if has_users else {} for n in range(10_000))
+    rig = score(FakeModels(), values, desiredWeight=1)
+    assert 60 < rig.count("records_total", revision=CANDIDATE, outcome="ok") < 140
 
 
 def test_user_keeps_one_revision_whether_named_by_field_or_header() -> None:
@@ -166,25 +168,26 @@ def test_record_that_the_candidate_fails_counts_against_it_and_is_scored_by_stab
 def test_candidate_is_blamed_only_for_a_repeated_outage_of_its_own(
     outages: dict[str, int], failed: int
 ) -> None:
-    batch = score(FakeModels(Counter(outages)), [{}] * 5, weight=100)
-    assert batch.candidate.count()["failed"] == batch.rescued.count()["ok"] == failed
+    rig = score(FakeModels(Counter(outages)), [{}] * 5, desiredWeight=100)
+    assert rig.count("records_total", revision=CANDIDATE, outcome="failed") == failed
+    assert rig.read("out", "revision") == [STABLE] * failed + [CANDIDATE] * (5 - failed)
 
 
 def test_outage_of_stable_rejects_nothing() -> None:
-    batch = score(FakeModels(Counter({STABLE: 100 * MAX_STRIKES})), [{}] * 5)
-    assert +batch.stable.count() == {"ok": 5}
+    rig = score(FakeModels(Counter({STABLE: 100 * MAX_STRIKES})), [{}] * 5)
+    assert (rig.read("out", "revision"), rig.topics["no"]) == ([STABLE] * 5, [])
 
 
 def test_outage_of_one_of_two_replicas_rejects_nothing() -> None:
     models, is_dead = FakeModels(), iter([1, 0] * 100)
     models.on_call = lambda revision: models.outages.update({revision: next(is_dead, 0)})
-    assert +score(models, [{}] * 5).stable.count() == {"ok": 5}
+    rig = score(models, [{}] * 5)
+    assert (rig.read("out", "revision"), rig.topics["no"]) == ([STABLE] * 5, [])
 
 
 def test_record_that_crashes_the_server_is_isolated_and_rejected() -> None:
-    batch = score(FakeModels(), [{STABLE: "crash"} if n == 77 else {} for n in range(200)])
-    assert [one.message.offset() for one in batch.list_rejections()] == [77]
-    assert batch.stable.count()["ok"] == 199
+    rig = score(FakeModels(), [{STABLE: "crash"} if n == 77 else {} for n in range(200)])
+    assert (rig.read("no", "offset"), len(rig.topics["out"])) == ([77], 199)
 
 
 def test_rollback_during_a_batch_discards_its_results_before_the_epoch_advances() -> None:
@@ -326,11 +329,14 @@ def test_ledger_receives_the_subject_of_a_record_apart_from_its_user() -> None:
 
 
 def test_subject_from_the_model_server_is_added_to_that_of_the_record() -> None:
-    records = [Record(None, "a", b""), Record(None, "b", b"", row_subject="named")]
-    recorded = {"prediction": "01", "confidence": [None] * 2, "subject": ["default"] * 2}
-    entries = list_entries(Results(records, Reply(revision=STABLE, recorded=recorded)), "", 0)
+    rig = Rig({"subjectField": "applicant"})
+    rig.models.subject = "default"
+    rig.process([{}, {"applicant": 7}])
+    messages = [to_message({}, headers=[("sluice-ledger", one.entry)]) for one in rig.topics["out"]]
 
-    assert [one[-1] for one in entries] == ["default", "named default"]
+    found = [one.row_subject for one in read_predictions(messages, rig.context)]
+
+    assert found == ["default", f"{digest_user('7')} default"]
 
 
 def test_slow_shadow_drops_batches_instead_of_delaying_results() -> None:
@@ -346,25 +352,28 @@ def test_slow_shadow_drops_batches_instead_of_delaying_results() -> None:
         assert rig.count("mirrored_total", revision=CANDIDATE, outcome=outcome) == records
 
 
-def test_burst_of_one_users_failures_is_one_event() -> None:
-    counter, bad = UserCounter(), {"user": "ann", STABLE: "failed", CANDIDATE: "failed"}
-    batch = score(FakeModels(), [bad] * 20 + [{"user": "bob"}] * 20 + [{}] * 3, weight=50)
+def test_burst_of_one_users_failures_is_one_event(monkeypatch: pytest.MonkeyPatch):
+    rig = Rig({"userField": "user"}, desiredWeight=50)
+    bad = {"user": "ann", STABLE: "failed", CANDIDATE: "failed"}
 
-    def count(now: float) -> list[int]:
-        gains = counter.count(batch, now)
+    def count(now: float) -> list[float]:
+        monkeypatch.setattr(time, "time", lambda: now)
+        rig.process([bad] * 20 + [{"user": "bob"}] * 20 + [{}] * 3)
         names = ("new", "errors_total", "errors_bad", "requests_failed")
-        return [gains[f"stable_{name}"] + gains[f"candidate_{name}"] for name in names]
+        return [
+            rig.count_users(f"stable_{one}") + rig.count_users(f"candidate_{one}") for one in names
+        ]
 
     assert count(1e9) == [5, 5, 1, 20]
-    assert count(1e9 + SLOT_MS / 1000) == [3, 4, 0, 20]
+    assert count(1e9 + SLOT_MS / 1000) == [5 + 3, 5 + 4, 1 + 0, 20 + 20]
 
 
 def test_dominant_user_is_flagged_until_others_outweigh_them() -> None:
-    counter = UserCounter()
-    heavy, spread = ([{"user": n % users} for n in range(999)] for users in (2, 100))
-    gains = [counter.count(score(FakeModels(), one, 50), 0) for one in (heavy, heavy, spread)]
-    flags = [(one["dominant_set"], one["dominant_cleared"]) for one in gains]
-    assert flags == [(1, 0), (0, 0), (0, 1)]
+    rig, flags = Rig({"userField": "user"}, desiredWeight=50), []
+    for users in (2, 2, 100):
+        rig.process({"user": n % users} for n in range(999))
+        flags.append((rig.count_users("dominant_set"), rig.count_users("dominant_cleared")))
+    assert flags == [(1, 0), (1, 0), (1, 1)]
 
 
 def test_batches_grow_under_load_and_shrink_for_a_slow_model() -> None:

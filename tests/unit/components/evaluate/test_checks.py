@@ -14,9 +14,7 @@ from sluice_components.holdout_predictions import RegressionPredictions, predict
 from sluice_components.project.checks import (
     BaselineCheck,
     Checks,
-    FairnessCheck,
     LeakageCheck,
-    StabilityCheck,
 )
 from sluice_components.project.metrics import Metric
 from support.data.training_rows import FEATURES, TARGET, answers, estimator, examples, fitted, trips
@@ -43,7 +41,7 @@ def found_of(learner=None, checks=None, train=TRAIN, holdout=HOLDOUT):
 def test_a_valid_model_passes_all_checks():
     strict = Checks(
         baseline=BaselineCheck(metric=Metric.ROC_AUC, margin=0.1),
-        stability=StabilityCheck(),
+        stability={},
         leakage=LeakageCheck(),
     )
     found, checks = found_of(checks=strict)
@@ -94,7 +92,10 @@ def test_a_noise_sensitive_model_is_refused_if_the_check_is_enabled():
     rng = np.random.default_rng(2)
     inputs = pd.DataFrame({"distance": rng.gamma(2, 400, 500)})
     said = predict_holdout(LastDigit(), inputs, np.full(500, "1"), ("0", "1"))
-    for rule, state in ((None, CheckState.WARNING), (StabilityCheck(), CheckState.FAILED)):
+    for rule, state in (
+        (None, CheckState.WARNING),
+        (Checks(stability={}).stability, CheckState.FAILED),
+    ):
         result = check_stability(LastDigit(), inputs, ["distance"], said, rule)
         assert result.state is state
         assert_message(result.reason, mask=[r"\d+(\.\d+)?"])
@@ -125,7 +126,7 @@ def test_a_fairness_gap_fails_only_if_it_is_significant(rows, share, state):
     yes = int(rows * share)
     said = answers([1] * 2 * rows, [0.9, 0.1] * (rows // 2) + [0.9] * yes + [0.1] * (rows - yes))
     groups = {"side": pd.Series(["left"] * rows + ["right"] * rows)}
-    result = check_fairness(groups, said, FairnessCheck(true_positive_rate=0.1))
+    result = check_fairness(groups, said, Checks(fairness={"true_positive_rate": 0.1}).fairness)
     assert result.state is state
     assert_message(result.reason, "side", mask=[DECIMAL])
 
@@ -135,7 +136,7 @@ def test_groups_of_a_regression_are_compared_by_their_mean_errors():
     truth = rng.normal(0, 10, 400)
     said = RegressionPredictions(truth=truth, predicted=truth + np.repeat([0, 5], 200))
     groups = {"side": pd.Series(["left", "right"]).repeat(200)}
-    result = check_fairness(groups, said, FairnessCheck(mean_error=2))
+    result = check_fairness(groups, said, Checks(fairness={"mean_error": 2}).fairness)
     assert result.state is CheckState.FAILED
     assert_message(result.reason, "mean_error", "'right'", "'left'", 5, 0, 2, mask=[DECIMAL])
 

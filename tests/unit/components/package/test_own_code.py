@@ -21,7 +21,7 @@ from sluice_components.own_code.bundle import bundle_code
 from sluice_components.own_code.finder import ModuleFinder
 from sluice_components.own_code.screening import find_secret, screen_logged
 from sluice_package.environment.worker import Worker
-from sluice_package.imported.description import Format, Storage
+from sluice_package.imported.description import Storage
 from sluice_package.imported.flavours import OwnModules, SourceModel
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import load_predictor
@@ -77,7 +77,7 @@ def bundle(*stated, to=Path("source"), worker=None):
     shutil.rmtree(to, ignore_errors=True)
     to.mkdir()
     shutil.copy("model.pkl", to)
-    storage = Storage(format=Format.PICKLE, path="model.pkl")
+    storage = Storage(format="pickle", path="model.pkl")
     made = bundle_code(to, storage, stated=stated, origin=Path("model.pkl"), worker=worker)
     files = (one.relative_to(to / "code") for one in (to / "code").rglob("*") if one.is_file())
     return made, set(map(str, files))

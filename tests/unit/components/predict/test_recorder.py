@@ -5,9 +5,8 @@ from contextlib import closing
 
 import pandas as pd
 import pytest
-from sluice_components.errors import SourceError
+from sluice_components.errors import ComponentError, SourceError
 from sluice_components.predict.batch_revision import name_batch_revision
-from sluice_components.predict.errors import BatchError
 from sluice_components.predict.model import choose_stable
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
 from sluice_ledger.queries import PairedOutcomesQuery
@@ -126,7 +125,7 @@ def test_a_ledger_failure_loses_no_predictions_and_is_reported(tmp_path):
     (tmp_path / "ledger.db").write_text("no database" * 20)
     report = run_batch(tmp_path, ledger=sqlite_url(tmp_path / "ledger.db"), model=STABLE)
     assert (len(pd.read_parquet(tmp_path / "out.parquet")), report.recorded) == (2, False)
-    with raises(BatchError, "BatchNotRecorded", "out.parquet"):
+    with raises(ComponentError, "BatchNotRecorded", "out.parquet"):
         report.require_success()
     assert_message(run_batch(tmp_path, model=STABLE).warnings[0])
 

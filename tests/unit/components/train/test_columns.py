@@ -13,7 +13,7 @@ from pydantic import ValidationError
 from sluice_components.errors import TrainingError
 from sluice_components.model_inputs import select_inputs
 from sluice_components.project.estimator import Estimator
-from sluice_components.project.features import Features, Scaling, Unseen
+from sluice_components.project.features import Features, Unseen
 from sluice_components.train.preprocessing import DENSE_CATEGORIES
 from sluice_package.contract import Contract
 from sluice_package.example_requests import DATATYPES
@@ -165,7 +165,7 @@ def test_equal_rows_and_seed_give_an_equal_model():
 
 @pytest.mark.parametrize(("scaling", "span"), [("minmax", 1.0), ("none", 71.0), ("robust", 2.27)])
 def test_numbers_are_scaled_as_configured(scaling, span):
-    features = Features(numeric=("age",), scaling=Scaling(scaling))
+    features = Features(numeric=("age",), scaling=scaling)
     frame = visits()
 
     found = fitted(frame, features=features).model[:-1].transform(select_inputs(frame, ["age"]))

@@ -7,13 +7,12 @@ from sluice_components.parameter import unpack
 from sluice_components.project.config import Project, as_parameter
 from sluice_components.project.estimator import Estimator, Tune
 from sluice_components.project.target import Task
-from sluice_components.project.validation import check_search
 from sluice_components.train.stage import train
 from sluice_components.tune.default_space import build_default_space
 from sluice_components.tune.grid import list_grid
 from sluice_components.tune.proposals import build_proposals
 from sluice_pipelines.arguments import build_arguments
-from support.models.stages import build_project
+from support.models.stages import build_project, list_problems
 
 X = np.linspace(-1, 1, 40)
 TABLES = {
@@ -27,11 +26,11 @@ def read_search(project):
 
 
 @pytest.mark.parametrize("rows", TABLES.values(), ids=TABLES)
-def test_a_budget_alone_proposes_estimators_that_can_be_trained(rows):
+def test_a_budget_alone_proposes_estimators_that_can_be_trained(rows, tmp_path):
     project = build_project(rows, "y", tune={"trials": 8})
     assert Project.model_validate(as_parameter(project)) == project
     tune = read_search(project)
-    assert not list(check_search(project.columns, project.target, tune))
+    assert not list_problems(project.model_copy(update={"tune": tune}), tmp_path)
     proposals = build_proposals(tune, 0, project.estimator)
     by_class = {one.class_: one for _, one in (proposals.propose() for _ in range(tune.trials))}
     fitted = [

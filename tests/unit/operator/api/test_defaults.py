@@ -3,7 +3,7 @@
 import pytest
 from sluice_core.api.defaults import DEFAULTS, SLO, apply_defaults
 from sluice_core.api.load import parse
-from sluice_core.api.v1alpha1 import Comparison, GateRole, OnInconclusive, Spec
+from sluice_core.api.v1alpha1 import Comparison, GateRole, Spec
 from sluice_core.api.validation.validate import validate_spec
 from sluice_core.types import Arm, Verdict, Window
 from sluice_judge.evidence import Evidence
@@ -55,7 +55,7 @@ def test_a_default_canary_requires_proof_before_it_gets_high_weights() -> None:
     assert analyses(spec) == [("slo",)] * 3
     assert spec.gate("slo").role is GateRole.OBJECTIVE
     undecided = {step.analysis.on_inconclusive for step in spec.strategy.steps if step.analysis}
-    assert undecided == {OnInconclusive.PAUSE}
+    assert undecided == {"Pause"}
 
 
 def test_a_shadow_sets_no_weight_and_blue_green_switches_last() -> None:

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import yaml
 from sluice_core.api.gate_templates import (
-    MissingTemplateError,
     index_templates,
     merge_template_gates,
     resolve_spec,
@@ -45,13 +44,13 @@ def test_a_merged_spec_has_no_template_references() -> None:
 
 
 def test_a_missing_template_is_reported_with_its_field() -> None:
-    with raises(MissingTemplateError, "MissingTemplate", "GateTemplate", "'nowhere'") as error:
+    with raises(SpecError, "MissingTemplate", "GateTemplate", "'nowhere'") as error:
         merge_template_gates(borrowing(refs=[*REFS, {"name": "nowhere"}]), TEMPLATES)
     assert [problem.field for problem in error.value.problems] == ["spec.gateTemplates[2]"]
 
 
 def test_a_namespaced_template_does_not_match_a_cluster_reference() -> None:
-    with raises(MissingTemplateError, "MissingTemplate", "ClusterGateTemplate", "'house'"):
+    with raises(SpecError, "MissingTemplate", "ClusterGateTemplate", "'house'"):
         merge_template_gates(
             borrowing(refs=[{"name": "house", "kind": "ClusterGateTemplate"}]), TEMPLATES
         )

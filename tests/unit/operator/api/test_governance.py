@@ -4,16 +4,24 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice_core.api.governance import DEFAULT_CLASSES, Governance, PolicySpec, RiskClass
+from sluice_core.api.governance import DEFAULT_CLASSES
 from sluice_core.api.load import parse_documents
 from sluice_core.errors import SpecError
 from support.admission.objects import PUBLIC_KEY, approval, policy
+from support.rollout.specs import spec as build_spec
 
 KEY = {"name": "ci", "use": "Package", "publicKey": PUBLIC_KEY}
 
 
-def parse_policy(**spec) -> PolicySpec:
-    return PolicySpec.model_validate(policy(**spec)["spec"])
+def parse_policy(**spec):
+    return parse_documents([policy(**spec)]).governance[0].spec
+
+
+def parse_governance(risk_class):
+    return build_spec(governance={"riskClass": risk_class}).governance
+
+
+HIGH = parse_governance("High").risk_class
 
 
 def test_a_namespace_matches_a_whole_name_or_pattern():
@@ -27,23 +35,21 @@ def test_a_namespace_matches_a_whole_name_or_pattern():
 )
 def test_a_deployment_can_only_raise_its_class(stated, expected):
     spec = parse_policy(minimumClass="Medium")
-    assert spec.resolve_class(Governance(risk_class=stated)) == expected
+    assert spec.resolve_class(parse_governance(stated)) == expected
 
 
 def test_overrides_change_only_the_fields_that_they_name():
     high = {"fairness": False, "approvals": {"validator": 2, "tester": 0}, "retention": "0s"}
     spec = parse_policy(classes={"high": high | {"stage": {"required": False}}})
     changes = {"approvals": {"Owner": 1, "Validator": 2}, "retention": None, "stage": None}
-    expected = replace(DEFAULT_CLASSES[RiskClass.HIGH], fairness=False, **changes)
-    assert spec.resolve_requirements(RiskClass.HIGH) == expected
+    expected = replace(DEFAULT_CLASSES[HIGH], fairness=False, **changes)
+    assert spec.resolve_requirements(HIGH) == expected
 
 
 def test_a_raised_class_keeps_every_requirement_of_the_minimum_class():
     medium = {"approvals": {"validator": 3}, "approvalLifetime": "1h", "stage": {"minSoak": "72h"}}
     classes = {"medium": medium, "high": {"signature": False}}
-    needs = parse_policy(minimumClass="Medium", classes=classes).resolve_requirements(
-        RiskClass.HIGH
-    )
+    needs = parse_policy(minimumClass="Medium", classes=classes).resolve_requirements(HIGH)
     assert needs.approvals == {"Owner": 1, "Validator": 3, "Tester": 1}
     assert (needs.signature, needs.approval_lifetime) == (True, timedelta(hours=1))
     assert needs.stage is not None

@@ -4,7 +4,6 @@ from datetime import timedelta
 
 import pytest
 from sluice_core.api.load import parse
-from sluice_core.api.v1alpha1 import OnInconclusive
 from sluice_operator.rollout.revision import build_revision
 from support.admission.objects import MIRROR, steps, trial
 
@@ -21,7 +20,7 @@ def test_an_experiment_is_a_weight_and_an_analysis_that_ends_in_a_rollback() -> 
     assert analysis.analysis.gates == ("fast",)
     assert analysis.analysis.min_duration == timedelta(hours=2)
     assert analysis.analysis.max_duration == timedelta(hours=168)
-    assert analysis.analysis.on_inconclusive is OnInconclusive.ROLLBACK
+    assert analysis.analysis.on_inconclusive == "Rollback"
 
 
 @pytest.mark.parametrize(

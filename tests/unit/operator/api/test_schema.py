@@ -8,12 +8,12 @@ from pydantic import Field
 from sluice_core.api.base import ApiModel
 from sluice_core.api.crd import (
     RESOURCES,
-    SchemaError,
     build_definition,
     build_schema,
     require_map_keys,
     structural_schema,
 )
+from sluice_kube.errors import SluiceError
 from support.messages import raises
 
 
@@ -85,7 +85,7 @@ def test_a_status_schema_has_no_defaults_and_requires_map_keys() -> None:
     ],
 )
 def test_an_unsupported_type_fails_schema_generation(model, code: str, names: list) -> None:
-    with raises(SchemaError, code, *names):
+    with raises(SluiceError, code, *names):
         structural_schema(model, defaults=True)
 
 

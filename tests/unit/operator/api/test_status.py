@@ -7,7 +7,7 @@ import pytest
 from pydantic import BaseModel
 from sluice_core.api.load import parse
 from sluice_core.api.rolloutrun import DecisionEntry
-from sluice_core.api.status import ModelDeploymentStatus, PauseStatus
+from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.reconcile_result import ReconcileResult, pending_writes
 from sluice_operator.controller.state import StallReason
@@ -91,7 +91,8 @@ def test_every_field_that_the_operator_writes_is_in_the_schema(name: str) -> Non
 
 
 def test_a_long_message_is_truncated() -> None:
-    assert PauseStatus(message="é" * 5000).message == "é" * 4095 + "…"
+    status = ModelDeploymentStatus.model_validate({"pause": {"message": "é" * 5000}})
+    assert status.pause.message == "é" * 4095 + "…"
 
 
 def test_a_status_of_a_newer_version_can_be_read() -> None:

@@ -10,7 +10,6 @@ from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb, PreviewRoute
 from sluice_kube.resources import GOVERNANCE_POLICY, MODEL_APPROVAL, ROLLOUT_ACTION
 from sluice_operator.local_mode.controller import Controller
-from sluice_operator.rollout.status import PreviewStage
 from support.local.simulated import HEALTHY, NAME, PLAN, SimulatedLaptop, uri, wanted
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR, policy_body
 
@@ -166,7 +165,7 @@ def test_an_edited_list_of_testers_reaches_the_gateway(laptop):
 def test_traffic_waits_until_the_gateway_has_stopped_routing_testers(laptop):
     laptop.open().route = PreviewRoute(problem="Pod gateway-0 does not respond")
     laptop.decide().run(10)
-    assert (laptop.status.preview.stage, laptop.status.weight) == (PreviewStage.CLOSING, 0)
+    assert (laptop.status.preview.stage, laptop.status.weight) == ("Closing", 0)
     assert "gateway-0" in laptop.status.message
 
 

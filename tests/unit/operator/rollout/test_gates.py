@@ -6,10 +6,10 @@ from sluice_core.phase import Phase
 from sluice_core.types import GateQuery, Verdict, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses
+from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.gates import (
     create_gate_states,
     find_awaited_gates,
-    find_harmful_gate,
     find_missing_sources,
     find_objectives,
     find_unproven,
@@ -18,7 +18,7 @@ from sluice_operator.rollout.gates import (
 )
 from sluice_operator.rollout.queries import build_queries, find_active_gates
 from sluice_operator.rollout.status import GateState
-from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
+from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status
 
 SPEC = spec()
 
@@ -144,12 +144,15 @@ def test_in_the_bake_only_gates_that_need_no_other_revision_are_active():
 
 
 def test_the_first_enforced_gate_with_harm_is_named():
-    assert find_harmful_gate(SPEC, with_verdicts(slo=Verdict.HARM)).name == "slo"
-    assert find_harmful_gate(SPEC, with_verdicts(better=Verdict.HARM)).name == "better"
+    for name in ("slo", "better"):
+        after = decide(SPEC, with_verdicts(**{name: Verdict.HARM}), sight()).status
+        assert (after.phase, after.retreat.cause.params["gate"]) == (Phase.ROLLING_BACK, name)
 
 
 def test_harm_in_an_observe_gate_is_not_enforced():
-    assert find_harmful_gate(SPEC, with_verdicts(hints=Verdict.HARM)) is None
+    after = decide(SPEC, with_verdicts(hints=Verdict.HARM), sight()).status
+    assert after.gates["hints"].evidence.verdict is Verdict.HARM
+    assert (after.phase, after.weight, after.pause) == (Phase.PROGRESSING, 10, None)
 
 
 def test_only_a_safe_verdict_counts_as_proven():

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sluice_core.api.v1alpha1 import Backend, Ingress
+from sluice_core.api.v1alpha1 import Backend
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Routes
 from sluice_kube.errors import ConflictError
@@ -405,7 +405,7 @@ def test_a_stale_write_conflicts_and_an_older_epoch_is_rejected(adopted):
 
 
 def test_ambassador_is_rejected_where_it_would_split_traffic_evenly():
-    world = SeldonWorld(dialect=V1, backend=Backend(ingress=Ingress.AMBASSADOR))
+    world = SeldonWorld(dialect=V1, backend=Backend(ingress="Ambassador"))
     assert world.route(ADOPTED) == ""
     with raises(
         UnsupportedRoutingError, "UnsupportedZeroWeight", "backend.ingress", "Ambassador", TWO.name

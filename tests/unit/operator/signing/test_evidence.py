@@ -11,7 +11,7 @@ from sluice_core.governance import PackageEvidence, StageResult
 from sluice_core.governance.evidence import verify_attestations
 from sluice_core.signing.keys import PrivateKey
 from sluice_core.signing.package import sign_files
-from sluice_core.signing.stage import VALIDITY, StageOutcome
+from sluice_core.signing.stage import VALIDITY
 from sluice_package.manifest import manifest_of
 from support.messages import assert_message
 from support.signing import KEY_ID, NOW, attest_stage, trust
@@ -164,6 +164,6 @@ def test_a_forged_failure_does_not_override_a_pass():
 
 
 def test_a_first_model_qualifies_only_as_a_first_model():
-    first = attest_stage(DIGEST, KEY, result=StageOutcome.FIRST_MODEL)
+    first = attest_stage(DIGEST, KEY, result="FirstModel")
     assert verify(first, STAGING).stages
     assert_refused(verify(first, STAGING, replaces=True), "team/churn")
