@@ -39,7 +39,7 @@ def clients(tmp_path):
 def govern(monkeypatch):
     clearance = Clearance(policy="bank", risk_class="Low", digest="", policy_digest="")
     desired = partial(DesiredState, clearance=clearance)
-    return lambda: monkeypatch.setattr("sluice_operator.simulation.shadow.DesiredState", desired)
+    return lambda: monkeypatch.setattr("shadow_rollout.DesiredState", desired)
 
 
 def start(clients, author, **gate):

@@ -8,11 +8,11 @@ from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.phase import Phase
 from sluice_core.tally import ModelObjective
 from sluice_core.types import ModelComparison
-from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 from sluice_operator.simulation.world import World
 
 from support.console.rollouts import start
 from support.local.simulated import HEALTHY, SimulatedLaptop
+from support.rollout.shadow import SimulatedPairLog, SimulatedPairs
 
 ROWS, ROWS_PER_SECOND = 40_000, 5_000
 _STARTUP_SECONDS = 3

@@ -11,7 +11,8 @@ from sluice_core.backtest import BACKTEST
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Revision
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
+
+from support.rollout.shadow import ShadowRollout, SimulatedPairs
 
 BINARY = ModelObjective(goal="classify", positive="1")
 ACCURACY = {"metric": "Accuracy", "margin": "0.02", "tolerance": "0.01", "minSamples": 2000}

@@ -5,8 +5,8 @@ from dataclasses import replace
 import numpy as np
 from sluice_core.tally import ModelObjective
 from sluice_operator.rollout.gates import format_findings
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 
+from support.rollout.shadow import ShadowRollout, SimulatedPairs
 from support.rollout.specs import spec
 
 HOUR, DAY = 3600, 86_400

@@ -22,7 +22,6 @@ from sluice_ledger.url import open_ledger
 from sluice_operator.controller.status import StatusView
 from sluice_operator.rollout.gates import format_findings
 from sluice_operator.rollout.quality import assess_quality
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.backtests import BacktestRollout, build_rows
 from support.rollout.pairs import (
     CLASSIFY,
@@ -34,6 +33,7 @@ from support.rollout.pairs import (
     delay,
     shadow_policy,
 )
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 QUANTILE = ModelObjective(goal="amount", loss="absolute", quantile=0.9)

@@ -14,11 +14,11 @@ import real_runs
 from real_models import DAY, EQUAL, MARGIN, SHUFFLED, STABLE, Traffic, load_traffic
 from real_runs import CONSECUTIVE, SHADOW_DAYS, Draw
 from record import FOLDER, Claim, Options, Report, options, show
+from shadow_rollout import SimulatedPairLog, SimulatedPairs
 from sluice_core.types import GateQuery, Verdict
 from sluice_judge.evidence import Evidence
 from sluice_judge.pairs.rows import Places
 from sluice_judge.pairs.seasons import YEAR_DAYS, update_served
-from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 TABLES = ("electricity-amounts", "births-amounts", "stops-classes")
 SEASONAL, SEASON, SEASON_MARGINS = "seasonal", range(182, 273), 12

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 import numpy as np
 from record import Claim, Options, Report, options
+from shadow_rollout import SimulatedPairLog, SimulatedPairs
 from sklearn.metrics import mean_pinball_loss
 from sluice_core.loss import RowLoss
 from sluice_core.tally import ModelObjective
@@ -25,7 +26,6 @@ from sluice_judge.gates import build_gate_query, build_hypotheses
 from sluice_judge.pairs.rows import Values
 from sluice_judge.pairs.update import update_pairs
 from sluice_judge.tables import PairTable
-from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 POPULATION, SHADOW_ROWS = 400_000, 48_000
 AMOUNT, DETECT = (

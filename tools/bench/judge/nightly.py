@@ -11,11 +11,11 @@ from dataclasses import replace
 import numpy as np
 from objective_cases import ACCURACY
 from record import CONSOLE, Claim, Options, Report, kept, options
+from shadow_rollout import ShadowRollout, SimulatedPairs
 from shadow_runs import DAY, PROMOTED, Run, create_rollout, run_until_stopped
 from sluice_core.api.v1alpha1 import BacktestStep, Step
 from sluice_core.tally import ModelObjective
 from sluice_ledger.pair_log import USER_BUCKETS
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 
 RELEASES, NIGHTS, ROWS, MARGIN = 20, 16, 2_000, 2.0
 CHECKS = [night * DAY for night in (1, 2, 4, 8, NIGHTS)]

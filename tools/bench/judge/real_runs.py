@@ -7,6 +7,7 @@ from typing import NamedTuple
 import numpy as np
 from real_models import DAY, Traffic
 from scipy.special import stdtrit
+from shadow_rollout import SimulatedPairLog, SimulatedPairs
 from sluice_core.tally import Tally
 from sluice_core.types import GateQuery, Verdict, Window
 from sluice_judge.e_values import FloatArray
@@ -18,7 +19,6 @@ from sluice_judge.pairs.update import update_pairs
 from sluice_judge.tables import PairTable
 from sluice_judge.update import update
 from sluice_ledger.pair_log import USER_BUCKETS
-from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 
 HOUR, SHADOW_DAYS = 3_600, 28
 CONSECUTIVE, RANDOM, INDEPENDENT = LAYOUTS = ("consecutive", "random", "independent")

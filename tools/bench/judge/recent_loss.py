@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 from record import Claim, Options, Report, kept, options, show
+from shadow_rollout import ShadowRollout, SimulatedPairLog, SimulatedPairs
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.tally import ModelObjective
 from sluice_core.types import Verdict
@@ -17,7 +18,6 @@ from sluice_judge.evidence import Evidence
 from sluice_judge.gates import build_hypotheses, fill_gate
 from sluice_judge.update import update
 from sluice_operator.rollout.queries import build_queries
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairLog, SimulatedPairs
 
 DAY, DAYS, DAILY_ROWS, BAD_FROM = 86_400, 150, 200, 45
 DISAGREEMENT, MOST_DELAYED = 0.12, 0.02

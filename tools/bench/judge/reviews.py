@@ -14,6 +14,7 @@ from matrix import build_population, measure_losses
 from matrix_models import FURTHER_PROBLEMS, PROBLEMS, Problem, list_faults, load_models, read_public
 from objective_cases import ACCURACY, BINARY, DETECTION, REGION_SHARES, build_table
 from record import CONSOLE, FOLDER, Claim, Options, Report, kept, options
+from shadow_rollout import ShadowRollout
 from shadow_runs import (
     DAY,
     OPEN,
@@ -28,7 +29,6 @@ from shadow_runs import (
 )
 from sluice_operator.rollout.model_interface import ObjectiveInterface
 from sluice_operator.rollout.objective import convert_objective
-from sluice_operator.simulation.shadow import ShadowRollout
 
 LABELS_PER_DAY = 200 / 7
 TABLES = (

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 
 import numpy as np
+from shadow_rollout import ShadowRollout, SimulatedPairs
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.phase import Phase
 from sluice_core.tally import ModelObjective
@@ -13,7 +14,6 @@ from sluice_judge.e_values import BoolArray, FloatArray
 from sluice_judge.pairs.rows import Values
 from sluice_ledger.pair_log import USER_BUCKETS
 from sluice_operator.rollout.status import CONCERN_PAUSES
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 
 DAY = 86_400
 LATE = 30 * DAY

@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import numpy as np
 from scipy.stats import rankdata
+from shadow_rollout import SimulatedPairLog, SimulatedPairs
 from sluice_core.api.gate import Gate
 from sluice_core.tally import ModelObjective
 from sluice_core.types import GateQuery, Verdict
@@ -16,7 +17,6 @@ from sluice_judge.gates import build_gate_query, build_hypotheses, fill_gate
 from sluice_judge.pairs.rows import Places
 from sluice_judge.policy import AMOUNT, CLASSIFY, DETECT, SCORE, build_main_gate, list_companions
 from sluice_judge.update import update
-from sluice_operator.simulation.shadow import SimulatedPairLog, SimulatedPairs
 from year_models import Model, Problem
 
 SHIPPED, BLOCKED, UNDECIDED = OUTCOMES = ("shipped", "blocked", "undecided")

@@ -16,11 +16,11 @@ from sluice_core.phase import Phase
 from sluice_judge.pairs.assessment import assess
 from sluice_operator.controller.forecast import add_arrivals, find_rate, has_stopped
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.simulation.shadow import SimulatedPairs
 from support.console.rollouts import QUALITY, start
 from support.console.situations import SLO, create
 from support.local.paired import start_shadow
 from support.local.simulated import NAME
+from support.rollout.shadow import SimulatedPairs
 
 START, HOUR = datetime(2026, 1, 1, tzinfo=UTC), timedelta(hours=1)
 ANALYSIS = {"analysis": {"gates": ["errors"], "minDuration": "0s"}}

@@ -17,12 +17,12 @@ from sluice_kube.resources import GOVERNANCE_POLICY, ROLLOUT_RUN
 from sluice_operator.controller import journal, recorder
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
-from sluice_operator.simulation.shadow import SimulatedPairLog
 from sluice_operator.simulation.world import World
 from support.local.audited import AuditedLaptop
 from support.local.simulated import NAME, TICK, uri
 from support.rollout.clearance import OWNER, VALIDATOR, policy_body
 from support.rollout.pairs import ACCURACY, CLASSIFY, DAY, HOUR, build_pairs, shadow_policy
+from support.rollout.shadow import SimulatedPairLog
 
 SHADOW_ROWS, DAILY_ROWS, DAYS = 3_000, 300, 40
 

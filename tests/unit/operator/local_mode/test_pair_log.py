@@ -27,12 +27,12 @@ from sluice_operator.evidence.by_metric import EvidenceByMetric
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.rollout.queries import build_queries
-from sluice_operator.simulation.shadow import SimulatedPairLog
 from support.ledger.inputs import record_inputs
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
 from support.rollout.pairs import ACCURACY, DETECT, DETECTION, HOUR, binary, shadow_policy
+from support.rollout.shadow import SimulatedPairLog
 from typer.testing import CliRunner
 
 ROWS = 1_200

@@ -28,11 +28,11 @@ from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.notifications.outbox import Audience, build_outbox
 from sluice_operator.notifications.receivers import ReceiversFile
 from sluice_operator.simulation.behaviour import Traffic
-from sluice_operator.simulation.shadow import ShadowRollout
 from standardwebhooks import Webhook
 from support.eventually import eventually
 from support.local.simulated import FAILING, NAME, SimulatedLaptop, revision_name, wanted
 from support.rollout.pairs import CLASSIFY, build_pairs
+from support.rollout.shadow import ShadowRollout
 from support.servers.receiver import run_endpoint
 
 NAMESPACE = "default"

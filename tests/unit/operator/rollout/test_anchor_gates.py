@@ -23,8 +23,8 @@ from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.gates import format_unproven, with_baseline
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import ACCURACY, HOUR, MANY_CLASSES, build_pairs, delay, shadow_policy
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 SLO = {"name": "slo", "metric": "ErrorRate", "comparison": "Absolute", "margin": "0.02"}

@@ -6,9 +6,9 @@ from sluice_core.types import ActionVerb, Arm, Cohort, Window
 from sluice_judge.evidence import Evidence
 from sluice_judge.hypothesis import GateHypotheses
 from sluice_judge.update import update
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.backtests import BINARY
 from support.rollout.pairs import ACCURACY, DAY, HOUR, Rollout, build_pairs
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 GATE = {

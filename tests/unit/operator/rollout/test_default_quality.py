@@ -8,8 +8,8 @@ from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.holds import OPT_OUT
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_operator.rollout.builtin_gates import add_builtin_gates
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import AMOUNT, CLASSIFY, DAY, DETECT, HOUR, MANY_CLASSES, binary, delay
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 TYPES = ("Canary", "Shadow", "BlueGreen")

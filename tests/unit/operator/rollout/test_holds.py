@@ -17,8 +17,8 @@ from sluice_operator.rollout import decide
 from sluice_operator.rollout.rules.promotion import start_promotion
 from sluice_operator.rollout.status import Status
 from sluice_operator.rollout.undo_target import set_undo_target
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import ACCURACY, DAY, HOUR, MANY_CLASSES, Rollout, build_pairs, delay
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 QUALITY = {"name": "quality", **ACCURACY}

@@ -10,7 +10,6 @@ from sluice_operator.notifications.events import Transition, build_notifications
 from sluice_operator.rollout.conditions import build_attempt_conditions
 from sluice_operator.rollout.decide import decide
 from sluice_operator.simulation.behaviour import Behaviour
-from sluice_operator.simulation.shadow import SimulatedPairLog
 from support.rollout.pairs import (
     ACCURACY,
     CLASSIFY,
@@ -21,6 +20,7 @@ from support.rollout.pairs import (
     correct_later,
     delay,
 )
+from support.rollout.shadow import SimulatedPairLog
 
 SIXTH_RULES = 6
 

@@ -8,10 +8,10 @@ from sluice_core.types import SPLIT_PARTS, ActionVerb, Arm, Cohort, Window
 from sluice_operator.evidence.ledger import LedgerEvidence
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.follow_up import add_split_windows, build_split_queries
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.rollout.pairs import AMOUNT, CLASSIFY, DAY, HOUR, Rollout, build_pairs
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import NOW, sight, spec
 
 SIXTH_RULES = 6

@@ -13,8 +13,8 @@ from sluice_core.types import ActionVerb, Arm, Window
 from sluice_operator.controller.restore import dump_checkpoint, load_checkpoint
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.quality import assess_quality
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 from support.rollout.backtests import ACCURACY, BINARY, to_classes
+from support.rollout.shadow import ShadowRollout, SimulatedPairs
 
 HOUR, DAY = 3600, 86_400
 PROOF = "was no worse than an older fit in 11 of 12 periods"

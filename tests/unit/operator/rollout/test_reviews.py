@@ -10,7 +10,6 @@ from sluice_judge.verdict import estimate_effect
 from sluice_operator.controller.forecast import add_waits
 from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.quality import assess_quality
-from sluice_operator.simulation.shadow import ShadowRollout
 from support.rollout.pairs import (
     ACCURACY,
     AMOUNT,
@@ -26,6 +25,7 @@ from support.rollout.pairs import (
     delay,
     shadow_policy,
 )
+from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
 DRAFTED = ACCURACY | {"minSamples": 2_000}

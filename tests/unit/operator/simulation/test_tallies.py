@@ -14,11 +14,11 @@ from sluice_operator.rollout.status import Status
 from sluice_operator.simulation.behaviour import Behaviour, Traffic
 from sluice_operator.simulation.fast_forward import FastForward
 from sluice_operator.simulation.labels_needed import ClassResult, HoldoutFigures, estimate_labels
-from sluice_operator.simulation.shadow import ShadowRollout, SimulatedPairs
 from sluice_operator.simulation.tallies import find_verdict_seconds
 from sluice_operator.simulation.time_to_verdict import check_feasibility
 from sluice_operator.simulation.trial import Trial, TrialOutcome, Users, run_trial
 from sluice_operator.simulation.world import World
+from support.rollout.shadow import ShadowRollout, SimulatedPairs
 from support.rollout.specs import CANDIDATE_URI, STABLE, spec
 
 DAY = 86_400

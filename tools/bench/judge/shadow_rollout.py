@@ -17,7 +17,6 @@ from sluice_judge.pairs.reader import read_window
 from sluice_judge.pairs.review_sums import select_rows
 from sluice_judge.pairs.rows import PairPage, Places, Values
 from sluice_judge.policy import AMOUNT
-
 from sluice_operator.rollout.anchor import ANCHOR_REVISION
 from sluice_operator.rollout.builtin_gates import CLASSIFICATION, REGRESSION
 from sluice_operator.rollout.findings import list_keys
