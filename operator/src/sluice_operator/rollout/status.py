@@ -1,6 +1,5 @@
 """The status of a rollout, which is the only state kept from one pass to the next."""
 
-import operator
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import MISSING, dataclass, field, replace
 from datetime import datetime, timedelta
@@ -8,10 +7,10 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Annotated, Any, TypeVar
 
-from pydantic import Field
 from sluice_core.api.holds import MAX_HOLDS, Hold, Waiver
 from sluice_core.api.status import RolloutState
 from sluice_core.backtest import Backtest, RefitCheck, RefitResult
+from sluice_core.fields import OmitEmpty
 from sluice_core.phase import TRIAL_PHASES, Outcome, Phase
 from sluice_core.phase import PauseReason as PauseReason  # noqa: PLC0414 - exported with Pause
 from sluice_core.tally import ModelObjective
@@ -148,7 +147,7 @@ class GateBacktest:
     test: GateHypotheses
     evidence: Evidence
     concern: Concern | None = None
-    claim: Annotated[Concern | None, Field(exclude_if=operator.not_)] = None
+    claim: OmitEmpty[Concern | None] = None
     """What an untrusted backtest reports. Its concern is then `Untrusted`."""
     obstacle: str = ""
     """What keeps this gate from being Safe, other than its counts."""
@@ -160,7 +159,7 @@ class GateBacktest:
     """Whether the backtest is Safe as a whole."""
     matches_live: bool | None = None
     """See `judge.backtest.check_live_pairs`."""
-    refit: Annotated[RefitCheck | None, Field(exclude_if=operator.not_)] = None
+    refit: OmitEmpty[RefitCheck | None] = None
     """The check in `facts` as the operator has completed it. See `rollout.refits`."""
 
     @property
@@ -180,9 +179,9 @@ class GateState:
     blind_since: datetime | None = None
     """When the source stopped providing counts. None while it provides them."""
     error: str = ""
-    users: Annotated[UserTraffic | None, Field(exclude_if=operator.not_)] = None
+    users: OmitEmpty[UserTraffic | None] = None
     """What the gateway last reported about the senders of the requests."""
-    by_user: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    by_user: OmitEmpty[bool] = False
     """Whether the evidence includes windows that counted users."""
     seen_at: datetime | None = None
     """Time of the poll that returned the cursor, where the next window begins."""
@@ -190,8 +189,8 @@ class GateState:
     """Mature predictions of stable and of the candidate in all counted windows."""
     wanted: float = 0.0
     """SampleRatio: the candidate's expected number of requests in all counted windows."""
-    backtest: Annotated[GateBacktest | None, Field(exclude_if=operator.not_)] = None
-    doubt: Annotated[Concern | None, Field(exclude_if=operator.not_)] = None
+    backtest: OmitEmpty[GateBacktest | None] = None
+    doubt: OmitEmpty[Concern | None] = None
     """Why the verdict of the evidence is withheld. See `rollout.doubts`."""
 
     @property
@@ -253,9 +252,9 @@ class Attempt:
     cause: _Cause
     peak_weight: int
     ended_at: datetime
-    losses: Annotated[Losses, Field(exclude_if=operator.not_)] = ()
+    losses: OmitEmpty[Losses] = ()
     """What successive promotions had lost when the attempt ended; see `rollout.losses`."""
-    anchor: Annotated[Revision | None, Field(exclude_if=operator.not_)] = None
+    anchor: OmitEmpty[Revision | None] = None
     """`Status.anchor` when the attempt ended."""
 
 
@@ -310,22 +309,22 @@ class FollowUp:
     attempt: Annotated[int, Stored(default=0, always=True)]
     """The attempt that ended with the promotion."""
     until: datetime
-    split_end: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
+    split_end: OmitEmpty[datetime | None] = None
     """Set after a rollout without a shadow. See `rollout.follow_up`."""
     overturned: _Text = ""
     """How these labels contradict the promotion."""
     harm_proven: bool = False
     """Whether the finding is final, even if its gate is edited."""
-    undo_attempt: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    undo_attempt: OmitEmpty[int] = 0
     """The attempt that was started to restore the baseline."""
-    obstacle: Annotated[_Text, Field(exclude_if=operator.not_)] = ""
+    obstacle: OmitEmpty[_Text] = ""
     """Why proven harm is not undone."""
     gates: _Apart[Mapping[str, FollowedGate]] = field(default_factory=dict)
     """Until another attempt starts, the evidence of a shadow is in `Status.gates` instead."""
-    scoring: Annotated[Scoring | None, Field(exclude_if=operator.not_)] = None
-    is_refit: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    scoring: OmitEmpty[Scoring | None] = None
+    is_refit: OmitEmpty[bool] = False
     """Whether the promotion rested on the proof of the model's recipe."""
-    earlier: Annotated[_Apart[tuple[EarlierRefit, ...]], Field(exclude_if=operator.not_)] = ()
+    earlier: OmitEmpty[_Apart[tuple[EarlierRefit, ...]]] = ()
     """See `rollout.earlier_refits`."""
 
     def with_gates_of(self, other: "FollowUp | None") -> "FollowUp":

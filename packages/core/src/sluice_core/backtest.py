@@ -1,13 +1,12 @@
 """The stored result of scoring past rows. It has sums only, so the operator judges it itself."""
 
-import operator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import StrEnum
-from typing import Annotated
 
-from pydantic import Field, TypeAdapter
+from pydantic import TypeAdapter
 
+from sluice_core.fields import OmitEmpty
 from sluice_core.tally import Tally, TallyQuery
 
 WAITING = "WaitingForBacktest"
@@ -81,10 +80,10 @@ class Backtest:
     against_harm: tuple[str, ...] = ()
     """Why the rows prove no safety, or no harm."""
     sums: tuple[BacktestSums, ...] = ()
-    refit: Annotated[RefitCheck | None, Field(exclude_if=operator.not_)] = None
-    explanation: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    refit: OmitEmpty[RefitCheck | None] = None
+    explanation: OmitEmpty[str] = ""
     """Where the candidate is worse, from `Explanation.to_json`. No verdict depends on it."""
-    is_untrusted: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    is_untrusted: OmitEmpty[bool] = False
     """Whether a training job could have written it. The reader sets this, never the author."""
 
 

@@ -1,12 +1,10 @@
 """What a GovernancePolicy permits for one model. `sluice_core.governance` computes it."""
 
-import operator
 from dataclasses import dataclass
 from datetime import datetime
 from enum import StrEnum
-from typing import Annotated
 
-from pydantic import Field
+from sluice_core.fields import OmitEmpty
 
 
 class Effect(StrEnum):
@@ -73,7 +71,7 @@ class Clearance:
     """The findings that a user may accept. None if accepting one needs no approval."""
     has_open_trade_off: bool = False
     """Whether the candidate has a finding that is not approved, in this attempt or its last one."""
-    needs_own_proof: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    needs_own_proof: OmitEmpty[bool] = False
     """Whether even a routine refit must be proven on labels."""
 
     @property

@@ -1,12 +1,13 @@
 """The values that gates on paired predictions exchange with their evidence source."""
 
-import operator
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Annotated
 
 from pydantic import Field
+
+from sluice_core.fields import OmitEmpty
 
 MAX_LOSS_LENGTH = 500
 """Characters in the expression of a custom loss."""
@@ -42,10 +43,10 @@ class ModelObjective:
     has_total: bool = False
     minority: str | None = None
     """The one of two classes that had fewer training rows, if that is known."""
-    quantile: Annotated[float | None, Field(exclude_if=operator.not_)] = None
-    capacity: Annotated[float | None, Field(exclude_if=operator.not_)] = None
-    weight: Annotated[str | None, Field(exclude_if=operator.not_)] = None
-    custom_loss: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    quantile: OmitEmpty[float | None] = None
+    capacity: OmitEmpty[float | None] = None
+    weight: OmitEmpty[str | None] = None
+    custom_loss: OmitEmpty[str | None] = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,13 +64,13 @@ class TallyQuery:
     default_label: str | None = None
     matches_flags: bool = False
     """Whether stable's scores are cut so that it flags as many rows as the candidate."""
-    quantile: Annotated[float | None, Field(exclude_if=operator.not_)] = None
-    capacity: Annotated[float | None, Field(exclude_if=operator.not_)] = None
-    weight: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    quantile: OmitEmpty[float | None] = None
+    capacity: OmitEmpty[float | None] = None
+    weight: OmitEmpty[str | None] = None
     """These three are the objective's, if the metric uses them."""
-    weighted_metric: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    weighted_metric: OmitEmpty[str | None] = None
     """The metric whose losses are multiplied by the weights."""
-    custom_loss: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    custom_loss: OmitEmpty[str | None] = None
 
 
 class ReviewRows(StrEnum):
@@ -120,7 +121,7 @@ class ReviewTally:
     """Sums over all pairs that need no label."""
     samples: Mapping[ReviewRows, ReviewedSample] = field(default_factory=dict)
     """A window has only those that changed, and they replace the earlier ones."""
-    only_class: Annotated[str | None, Field(exclude_if=operator.not_)] = None
+    only_class: OmitEmpty[str | None] = None
     """See `TallyQuery.only_positive_class`."""
 
 
@@ -153,32 +154,28 @@ class Tally:
     correction_delay: int = 0
     """The longest time from a prediction to a correction of its label."""
     cohorts: Cohorts = field(default_factory=dict)
-    groups: Annotated[Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)] = field(
-        default_factory=dict
-    )
+    groups: OmitEmpty[Mapping[str, Mapping[str, Cohorts]]] = field(default_factory=dict)
     """Sums by column and segment, or by class, in longer cohorts."""
-    users: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
+    users: OmitEmpty[Cohorts] = field(default_factory=dict)
     """Sums by bucket of named users, instead of by cohort."""
-    days: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
+    days: OmitEmpty[Cohorts] = field(default_factory=dict)
     """Sums of a table by block of days. A key is the block's distance from `extent.first_day`."""
-    extent: Annotated[Extent | None, Field(exclude_if=operator.not_)] = None
+    extent: OmitEmpty[Extent | None] = None
     """Present for a table, which is judged once. Backtests of earlier releases lack it."""
     outliers: tuple[int, int] = (0, 0)
     """How many predictions of stable, and of the candidate, were far above all usual ones."""
     excess: Annotated[tuple[float, ...], Field(exclude_if=lambda one: not any(one))] = (0.0,) * 4
     """What the limit on a row's error has taken from the losses of stable and of the candidate,
     followed by the number of rows in which it has taken more from each than from the other."""
-    plain: Annotated[Cohorts, Field(exclude_if=operator.not_)] = field(default_factory=dict)
+    plain: OmitEmpty[Cohorts] = field(default_factory=dict)
     """What the moments of the losses lack because errors are limited. See `judge.pairs.measure`."""
-    plain_groups: Annotated[
-        Mapping[str, Mapping[str, Cohorts]], Field(exclude_if=operator.not_)
-    ] = field(default_factory=dict)
+    plain_groups: OmitEmpty[Mapping[str, Mapping[str, Cohorts]]] = field(default_factory=dict)
     """What both sums of losses lack, by column and segment, in one cohort."""
-    cubes: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    cubes: OmitEmpty[float] = 0.0
     """For weighted amounts and custom losses: the summed cubes of the candidate's extra loss."""
-    ranking_loss: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    ranking_loss: OmitEmpty[float] = 0.0
     """In a shadow, whose ranks are approximate: the exact loss of ROC AUC on its latest pairs."""
-    repeats: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    repeats: OmitEmpty[float] = 0.0
     """How many labelled pairs are worth one, because they are copies. A window without this number
     keeps the earlier one."""
     weighted: Annotated[tuple[int, int], Field(exclude_if=lambda one: not any(one))] = (0, 0)
@@ -189,14 +186,14 @@ class Tally:
     """For a custom loss: its sums for stable, the candidate and perfect predictions, the rows in
     which it is invalid, the squares that corrections have subtracted, and then how often each
     quoted class occurs."""
-    is_numeric: Annotated[bool, Field(exclude_if=operator.not_)] = False
-    matches_flags: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    is_numeric: OmitEmpty[bool] = False
+    matches_flags: OmitEmpty[bool] = False
     """See `TallyQuery` for both."""
-    is_recount: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    is_recount: OmitEmpty[bool] = False
     """Whether these sums replace all earlier ones."""
-    is_partial: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    is_partial: OmitEmpty[bool] = False
     """Whether the source has further changes, so that the sums cannot be judged yet."""
-    review: Annotated[ReviewTally | None, Field(exclude_if=operator.not_)] = None
+    review: OmitEmpty[ReviewTally | None] = None
     """Absent in backtests and in earlier records, which are judged without it."""
 
 

@@ -1,6 +1,5 @@
 """Immutable value types shared by all packages of the operator. No I/O."""
 
-import operator
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -14,6 +13,7 @@ from pydantic import Field
 from sluice_core.api.server import Server
 from sluice_core.backtest import Backtest
 from sluice_core.clearance import Clearance
+from sluice_core.fields import OmitEmpty
 from sluice_core.model_name import REGISTRY_PREFIX as REGISTRY_PREFIX  # noqa: PLC0414 - exported with Revision
 from sluice_core.phase import ActionVerb as ActionVerb  # noqa: PLC0414 - exported with Action
 from sluice_core.rules_version import CURRENT_RULES
@@ -33,9 +33,7 @@ class Revision:
     digest: str = ""
     requirements: tuple[str, ...] = ()
     """Capabilities that its model server must offer."""
-    server: Annotated[Server | None, Field(exclude_if=operator.not_)] = field(
-        default=None, repr=False
-    )
+    server: OmitEmpty[Server | None] = field(default=None, repr=False)
     """Set if the model runs in a server of its own, instead of being a package."""
 
     @property
@@ -148,9 +146,9 @@ class UserTraffic:
     """Gateway processes that have seen a request with a user."""
     has_dominant_user: bool = False
     has_unnamed_sticky_clients: bool = False
-    has_lost_requests: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    has_lost_requests: OmitEmpty[bool] = False
     """Whether too many requests get no response from either revision to count users."""
-    has_missed_pins: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    has_missed_pins: OmitEmpty[bool] = False
     """Whether many requests do not reach the revision that their user is assigned to."""
 
 
@@ -195,7 +193,7 @@ class ModelComparison:
     """Why the interfaces could not be compared; empty if they were."""
     is_pending: bool = False
     """Whether the missing interface is expected within seconds."""
-    lacks_baseline: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    lacks_baseline: OmitEmpty[bool] = False
     """Whether stable is known to have no interface, so that there is nothing to compare with."""
     task: str = ""
     """The candidate's task: `Classification`, `Regression`, or empty if it is unknown."""
@@ -203,13 +201,13 @@ class ModelComparison:
     """Whether one label can judge both models. False for another task or renamed classes."""
     may_reject_more: bool = True
     """False if the candidate is known to accept what stable accepts, apart from rare values."""
-    lacks_inputs: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    lacks_inputs: OmitEmpty[bool] = False
     """Whether the inputs were not compared, because a server has no sample."""
-    segments: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
+    segments: OmitEmpty[tuple[str, ...]] = ()
     """The candidate's `slices` and `protected` columns."""
-    has_views: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    has_views: OmitEmpty[bool] = False
     """Whether the candidate looks up features in the online store."""
-    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = None
+    objective: OmitEmpty[ModelObjective | None] = None
     """The objective by which the candidate is judged: stable's, unless a change is accepted."""
 
 
@@ -229,23 +227,17 @@ class ServingStatus:
     """The routes that the router reports, or None if they cannot be read."""
     error: str = ""
     """Why part of the state could not be read. Empty if there was no error."""
-    route_error: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    route_error: OmitEmpty[str] = ""
     """Why `routes` is None, although the state of the revisions is known."""
     limit: str = ""
     """Why fewer replicas run than requested. Empty if all run."""
     limit_reason: Annotated[str, Field(exclude_if=lambda word: word == _TOO_FEW)] = _TOO_FEW
     """One-word form of `limit`, used as the condition's reason."""
-    outages: Annotated[Mapping[str, Outage], Field(exclude_if=operator.not_)] = field(
-        default_factory=dict
-    )
+    outages: OmitEmpty[Mapping[str, Outage]] = field(default_factory=dict)
     """Revisions that are ready, but reject or fail nearly all requests."""
-    problems: Annotated[Mapping[str, str], Field(exclude_if=operator.not_)] = field(
-        default_factory=dict, repr=False
-    )
+    problems: OmitEmpty[Mapping[str, str]] = field(default_factory=dict, repr=False)
     """The cause of each relay's latest failed request, if it is recent. For display only."""
-    identities: Annotated[Mapping[str, str], Field(exclude_if=operator.not_)] = field(
-        default_factory=dict, repr=False
-    )
+    identities: OmitEmpty[Mapping[str, str]] = field(default_factory=dict, repr=False)
     """What each revision has at its URL or URI, as `VERSION#DIGEST`. An unknown part is empty."""
 
 
@@ -258,7 +250,7 @@ class Kpi:
     """Lower clipping bound for each prediction's sum. None if values are unbounded."""
     highest: float | None = None
     """Upper clipping bound for each prediction's sum."""
-    per_user: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    per_user: OmitEmpty[str] = ""
     """See `Gate.per_user`."""
 
 
@@ -344,23 +336,17 @@ class GateQuery:
         default=None, repr=False
     )
     """The promotion, on the tally's clock. Later pairs do not belong to the shadow."""
-    mirrors_stable: Annotated[bool, Field(exclude_if=operator.not_)] = field(
-        default=False, repr=False
-    )
+    mirrors_stable: OmitEmpty[bool] = field(default=False, repr=False)
     """Whether `candidate` is promoted, and `stable` predicts on mirrored requests."""
-    mirror_percent: Annotated[int, Field(exclude_if=operator.not_)] = field(default=0, repr=False)
+    mirror_percent: OmitEmpty[int] = field(default=0, repr=False)
     """With `mirrors_stable`: the share of the requests that is mirrored now."""
-    split_part: Annotated[SplitPart | None, Field(exclude_if=operator.not_)] = field(
-        default=None, repr=False
-    )
+    split_part: OmitEmpty[SplitPart | None] = field(default=None, repr=False)
     """After a promotion: count all labels that the predictions of this period have by now."""
     only_class: str | None = field(default=None, repr=False)
     """Accuracy on split traffic: count only the labels of this class."""
     positive: str | None = field(default=None, repr=False)
     """The class of interest, if the models have two classes."""
-    review: Annotated[ReviewQuery | None, Field(exclude_if=operator.not_)] = field(
-        default=None, repr=False
-    )
+    review: OmitEmpty[ReviewQuery | None] = field(default=None, repr=False)
     """Set if the gate can also be judged on rows from the review queue."""
     copies: Annotated[int | None, Field(exclude_if=lambda one: one is None)] = field(
         default=None, repr=False
@@ -368,12 +354,10 @@ class GateQuery:
     """The requests that a server's shadow has had. If set, the source checks for missing pairs."""
     is_mirrored: Annotated[bool, Field(exclude_if=bool)] = field(default=True, repr=False)
     """False if no pairs are expected: in a backtest step or, with `copies`, during an outage."""
-    checks_stable: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
+    checks_stable: OmitEmpty[str] = field(default="", repr=False)
     """`predictions` or `scores`, if the source must test those of stable against the labels. With
     these or with `both`, it also tests whether the labels fit either model."""
-    objective: Annotated[ModelObjective | None, Field(exclude_if=operator.not_)] = field(
-        default=None, repr=False
-    )
+    objective: OmitEmpty[ModelObjective | None] = field(default=None, repr=False)
     """Set if the source must check the validity of the labelled rows."""
 
     def no_data(self, error: str, *, away: bool = False, idle: bool = False) -> "Window":
@@ -409,7 +393,7 @@ class Cohort:
     matured: int
     labelled: int
     wrong: int
-    users: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    users: OmitEmpty[int] = 0
     """Those of `matured` that are the first prediction for a named user."""
 
 
@@ -452,7 +436,7 @@ class Pairs:
     """Candidate right, stable wrong."""
     unlabelled: int = 0
     """Total number of pairs still waiting for a label. For display only."""
-    both_wrong: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    both_wrong: OmitEmpty[int] = 0
     """Pairs in `same` that both revisions got wrong. It is not serialized when 0, so that earlier
     records, which lack it, stay identical.
     """
@@ -518,47 +502,47 @@ class Window:
     """
     worth: tuple[KpiSums, KpiSums] | None = None
     """BusinessKPI values or MeanAbsoluteError errors: stable first, then the candidate."""
-    unclipped: Annotated[tuple[KpiSums, KpiSums] | None, Field(exclude_if=operator.not_)] = None
+    unclipped: OmitEmpty[tuple[KpiSums, KpiSums] | None] = None
     """The finite errors of the same rows, if `worth` has clipped errors of split traffic."""
-    products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    products: OmitEmpty[float] = 0.0
     """Paired MeanAbsoluteError: sum of the products of the two errors of each pair."""
     coverage: tuple[Cohort, Cohort] | None = None
     """Accuracy and MeanAbsoluteError on split traffic: stable first, then the candidate. The arms
     of Accuracy then hold the labelled and wrong predictions of these cohorts.
     """
-    segments: Annotated[tuple[ColumnCounts, ...], Field(exclude_if=operator.not_)] = ()
+    segments: OmitEmpty[tuple[ColumnCounts, ...]] = ()
     """The same labels by segment, for each column of `GateQuery.by`."""
-    tally: Annotated[Tally | None, Field(exclude_if=operator.not_)] = None
+    tally: OmitEmpty[Tally | None] = None
     """The result of a query with `GateQuery.tally`."""
-    unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
+    unpaired: OmitEmpty[Unpaired | None] = None
     """Paired gates: why the labels that arrive have no pair, if the source knows."""
-    doubt: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    doubt: OmitEmpty[str] = ""
     """The concern that the checks of the labelled rows have raised, if any."""
-    distinct: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    distinct: OmitEmpty[int] = 0
     """On split traffic with repeated rows: how many independent labels the candidate has."""
-    repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    repeats: OmitEmpty[int] = 0
     """FeatureSkew: the candidate's wrong rows whose key had been wrong before in this attempt."""
-    undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    undecided: OmitEmpty[int] = 0
     """FeatureSkew: rows that are neither proven correct nor wrong. They are not in the arm."""
-    feedback: Annotated[Arm | None, Field(exclude_if=operator.not_)] = None
+    feedback: OmitEmpty[Arm | None] = None
     """With `Kpi.per_user`: both revisions' requests with feedback. Those out of range are bad."""
     share: int | None = None
     """SampleRatio: the candidate's desired percentage throughout the window, set by the core. None
     if it changed during the window or was not yet applied.
     """
-    age: Annotated[float, Field(exclude_if=operator.not_)] = field(default=0.0, compare=False)
+    age: OmitEmpty[float] = field(default=0.0, compare=False)
     """The seconds since the earliest counted request, if a change of the weight matters."""
-    offset: Annotated[ScrapeOffset | None, Field(exclude_if=operator.not_)] = None
+    offset: OmitEmpty[ScrapeOffset | None] = None
     """Set if the two arms may have met different conditions."""
-    by_user: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    by_user: OmitEmpty[bool] = False
     """Whether the arms count users instead of requests."""
-    records: Annotated[tuple[Arm, Arm] | None, Field(exclude_if=operator.not_)] = None
+    records: OmitEmpty[tuple[Arm, Arm] | None] = None
     """The part of the arms that comes from a stream: stable first, then the candidate."""
     error: str = ""
     """Why there are no counts. An unavailable source is reported here, not raised."""
     away: bool = False
     """Whether the source itself is unavailable, so that no requests can be counted now."""
-    idle: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    idle: OmitEmpty[bool] = False
     """Whether the error may only mean that a revision has not received a request yet."""
 
 
@@ -580,7 +564,7 @@ class Action:
     revision: str
     by: str = ""
     reason: str = ""
-    step: Annotated[int | None, Field(exclude_if=operator.not_)] = None
+    step: OmitEmpty[int | None] = None
     """The step that the user saw, from 1. None matches any step."""
     holds: Annotated[tuple[str, ...] | None, Field(exclude_if=lambda keys: keys is None)] = None
     """The keys of the holds that the user saw. None stands for those of the last pass."""
@@ -600,25 +584,25 @@ class Observation:
     actions: tuple[Action, ...] = ()
     deleted: bool = False
     """Whether the object has been deleted and is waiting for the operator's finalizer."""
-    comparison: Annotated[ModelComparison | None, Field(exclude_if=operator.not_)] = None
+    comparison: OmitEmpty[ModelComparison | None] = None
     """Compares the judged revision with the one it replaces. Absent in simulations, in records of
     earlier versions, and until the candidate is ready.
     """
-    users: Annotated[UserTraffic | None, Field(exclude_if=operator.not_)] = None
+    users: OmitEmpty[UserTraffic | None] = None
     """Absent unless requests name their users or choose their revision."""
-    clearance: Annotated[Clearance | None, Field(exclude_if=operator.not_)] = None
+    clearance: OmitEmpty[Clearance | None] = None
     """What the GovernancePolicy permits for the model in the spec. Absent without a policy."""
-    barred: Annotated[tuple[str, ...], Field(exclude_if=operator.not_)] = ()
+    barred: OmitEmpty[tuple[str, ...]] = ()
     """Former stable revisions that the policy does not permit as a standby."""
-    rejection: Annotated[str, Field(exclude_if=operator.not_)] = ""
+    rejection: OmitEmpty[str] = ""
     """How the model in the spec was rolled back, by a record that outlives the deployment."""
-    preview: Annotated[PreviewRoute | None, Field(exclude_if=operator.not_)] = None
+    preview: OmitEmpty[PreviewRoute | None] = None
     """Present only during a preview step."""
-    sign_off: Annotated[SignOff | None, Field(exclude_if=operator.not_)] = None
+    sign_off: OmitEmpty[SignOff | None] = None
     """Present only for the candidate of a strategy with a preview step."""
-    backtest: Annotated[Backtest | None, Field(exclude_if=operator.not_)] = None
+    backtest: OmitEmpty[Backtest | None] = None
     """The candidate's backtest. Present only in the passes in which the gates must judge it."""
-    max_outages: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    max_outages: OmitEmpty[int] = 0
     """How many outages of both revisions an attempt survives. 0 in records of earlier versions."""
     rules: int = CURRENT_RULES
     """The version of the rules that decide; see `sluice_core.rules_version`."""

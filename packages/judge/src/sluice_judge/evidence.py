@@ -1,11 +1,11 @@
 """The evidence of one gate: all state needed to continue unchanged after a restart."""
 
-import operator
 from dataclasses import dataclass
 from math import inf
-from typing import Annotated, Any, ClassVar, Self
+from typing import Any, ClassVar, Self
 
-from pydantic import ConfigDict, Field, TypeAdapter, ValidationError
+from pydantic import ConfigDict, TypeAdapter, ValidationError
+from sluice_core.fields import OmitEmpty
 from sluice_core.tally import Unpaired
 from sluice_core.types import Arm, CategoryCounts, KpiSums, Pairs, Verdict
 from sluice_kube.errors import SluiceError
@@ -114,12 +114,12 @@ class Evidence:
     """Log wealth of each alternative of the safety mixture, since safety was last reset."""
     below: tuple[float, ...] = _NOTHING
     """Relative only: log likelihood of the ratios below 1 that mirror the harm mixture."""
-    bets: Annotated[tuple[float, ...], Field(exclude_if=operator.not_)] = ()
+    bets: OmitEmpty[tuple[float, ...]] = ()
     """Log wealth that decides harm if the test allows for bursts or late harm; `harm` then only
     serves the interval."""
-    starts: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    starts: OmitEmpty[int] = 0
     """How many parts of the reserve have entered `bets`; see `judge.late_harm`."""
-    bursts: Annotated[tuple[float, ...], Field(exclude_if=operator.not_)] = ()
+    bursts: OmitEmpty[tuple[float, ...]] = ()
     """Sums that measure the burst size; see `judge.bursts`."""
     strata: tuple[float, float] = (0.0, 0.0)
     """Relative only: the Mantel-Haenszel sums, whose quotient estimates the ratio."""
@@ -135,29 +135,29 @@ class Evidence:
     """Relative and Paired Accuracy: labels since safety was last reset, and those that a revision
     predicted correctly. See `judge.label`. Version 1 digests omit it.
     """
-    segments: Annotated[tuple[ColumnEvidence, ...], Field(exclude_if=operator.not_)] = ()
+    segments: OmitEmpty[tuple[ColumnEvidence, ...]] = ()
     """The columns by which the gate is judged; see `judge.segments`."""
-    overall_safe: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    overall_safe: OmitEmpty[bool] = False
     """Whether the overall test has proven safety while a segment column withheld the verdict."""
-    sources: Annotated[tuple[SourceEvidence, ...], Field(exclude_if=operator.not_)] = ()
+    sources: OmitEmpty[tuple[SourceEvidence, ...]] = ()
     """With a stream: the HTTP requests, then the records; see `judge.sources`."""
     worth: tuple[KpiSums, KpiSums] | None = None
     """BusinessKPI values or MeanAbsoluteError errors, summed over the attempt: stable first, then
     the candidate.
     """
-    unclipped: Annotated[tuple[KpiSums, KpiSums] | None, Field(exclude_if=operator.not_)] = None
+    unclipped: OmitEmpty[tuple[KpiSums, KpiSums] | None] = None
     """The sum of the windows' field of this name."""
-    products: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    products: OmitEmpty[float] = 0.0
     """Paired MeanAbsoluteError: sum of the products of both errors."""
-    paired: Annotated[PairEvidence | None, Field(exclude_if=operator.not_)] = None
+    paired: OmitEmpty[PairEvidence | None] = None
     """Present if the gate is judged on a tally; see `judge.pairs`. It then uses no log wealth."""
-    days: Annotated[SplitDays | None, Field(exclude_if=operator.not_)] = None
-    unpaired: Annotated[Unpaired | None, Field(exclude_if=operator.not_)] = None
+    days: OmitEmpty[SplitDays | None] = None
+    unpaired: OmitEmpty[Unpaired | None] = None
     """From the latest window, while no pair has a label. It affects only messages."""
-    repeats: Annotated[int, Field(exclude_if=operator.not_)] = 0
-    undecided: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    repeats: OmitEmpty[int] = 0
+    undecided: OmitEmpty[int] = 0
     """FeatureSkew: the sums of the windows' fields of these names."""
-    feedback: Annotated[Arm | None, Field(exclude_if=operator.not_)] = None
+    feedback: OmitEmpty[Arm | None] = None
     """The sum of the windows' field of this name."""
     spread: Spread = _NO_SPREAD
     safe_spread: Spread = _NO_SPREAD

@@ -1,6 +1,5 @@
 """The hypotheses and error rates of a gate: the fixed part of a sequential test."""
 
-import operator
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from math import inf
@@ -9,6 +8,7 @@ from typing import Annotated, ClassVar
 from pydantic import Field
 from sluice_core.api.metric import METRICS, PAIRED_ONLY, Comparison, Metric
 from sluice_core.errors import SpecError
+from sluice_core.fields import OmitEmpty
 
 RELATIVE = "Relative"
 ABSOLUTE = "Absolute"
@@ -94,11 +94,11 @@ class GateHypotheses:
     bad requests, also used for harm. Paired: a mean loss, where 0 requires proof of a gain.
     Dedicated tests document their own meaning.
     """
-    tolerance: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    tolerance: OmitEmpty[float] = 0.0
     """Harm is proven against this, in the unit of the margin; 0 makes any difference harm."""
-    max_burst: Annotated[int, Field(exclude_if=operator.not_)] = 0
+    max_burst: OmitEmpty[int] = 0
     """The most failures with one cause that the test allows for; 0 does not measure bursts."""
-    detects_late_harm: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    detects_late_harm: OmitEmpty[bool] = False
     """Whether the test of harm is a mixture over start times."""
     alpha_harm: float = 0.01
     """Probability, over all checks, of a Harm verdict for a harmless candidate."""
@@ -115,13 +115,13 @@ class GateHypotheses:
     """Bounds of one prediction's value (BusinessKPI) or error (MeanAbsoluteError). Unless both are
     set, the test is asymptotic.
     """
-    per_user: Annotated[str, Field(exclude_if=operator.not_)] = field(default="", repr=False)
+    per_user: OmitEmpty[str] = field(default="", repr=False)
     """See `Gate.per_user`."""
-    in_target_unit: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    in_target_unit: OmitEmpty[bool] = False
     """Paired MeanAbsoluteError: whether the margin is in the target's unit instead of a share."""
-    maturity: Annotated[float, Field(exclude_if=operator.not_)] = 0.0
+    maturity: OmitEmpty[float] = 0.0
     """Paired: the age in seconds at which the labels of a prediction are final."""
-    assumes_random_labels: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    assumes_random_labels: OmitEmpty[bool] = False
     source: str = ""
     """Counter selectors or label settings, which identify the test but are not shown."""
     baseline: Annotated[str, Field(exclude=True)] = field(default="stable", repr=False)

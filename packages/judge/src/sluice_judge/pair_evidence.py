@@ -1,11 +1,11 @@
 """The state of a gate that is judged on a tally of paired predictions."""
 
-import operator
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Annotated
 
 from pydantic import Field
+from sluice_core.fields import OmitEmpty
 from sluice_core.rules_version import FIRST_RULES
 from sluice_core.tally import ReviewRows, Tally
 
@@ -194,13 +194,13 @@ class PairEvidence:
     """What the promotions that led to stable have lost, in the same unit."""
     design_effect: float = 1.0
     """How many labelled rows are worth one independent row, because they share a user or a day."""
-    review: Annotated[ReviewEvidence | None, Field(exclude_if=operator.not_)] = None
+    review: OmitEmpty[ReviewEvidence | None] = None
     rules: Annotated[int, Field(exclude_if=lambda one: one == FIRST_RULES)] = FIRST_RULES
     """The version of the rules that evaluated the sums."""
-    varies_by_day: Annotated[bool, Field(exclude_if=operator.not_)] = False
-    is_tentative: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    varies_by_day: OmitEmpty[bool] = False
+    is_tentative: OmitEmpty[bool] = False
     day_effect: Annotated[float, Field(exclude_if=lambda one: one == 1)] = 1.0
     """See `pairs.units.Units` for all three."""
-    accepts_limits: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    accepts_limits: OmitEmpty[bool] = False
     """Whether a user has accepted that the gate judges only the limited errors."""
-    recent_loss: Annotated[RecentLoss | None, Field(exclude_if=operator.not_)] = None
+    recent_loss: OmitEmpty[RecentLoss | None] = None

@@ -1,11 +1,10 @@
 """The state of a gate's tests by segment: sums from which every e-value can be recomputed."""
 
-import operator
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Annotated, NamedTuple
+from typing import NamedTuple
 
-from pydantic import Field
+from sluice_core.fields import OmitEmpty
 from sluice_core.types import LabelSums, Verdict
 
 _DIGITS = 10
@@ -42,11 +41,11 @@ class ColumnEvidence:
     """Whether the gate names it in `by`, and so cannot be Safe unless it is judged."""
     is_skipped: bool = False
     """Whether it is not counted, because it exceeds the limit on columns or is unlisted."""
-    is_unlisted: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    is_unlisted: OmitEmpty[bool] = False
     """Whether the candidate has it, but the gate's `by` does not."""
-    awaits_tags: Annotated[bool, Field(exclude_if=operator.not_)] = False
+    awaits_tags: OmitEmpty[bool] = False
     """Whether stable may still begin to record it, so that it blocks Safe while it is untagged."""
-    untagged_since: Annotated[datetime | None, Field(exclude_if=operator.not_)] = None
+    untagged_since: OmitEmpty[datetime | None] = None
     """When the grace period of `awaits_tags` began."""
     untagged: int = 0
     untagged_waiting: int = 0

@@ -1,6 +1,5 @@
 """A model that runs in a server of its own, instead of being a package."""
 
-import operator
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Annotated, Any
@@ -9,6 +8,7 @@ from pydantic import Field
 
 from sluice_core.api.base import ApiModel
 from sluice_core.api.scalars import Decimal, LargeDecimal, SecretName, Uri
+from sluice_core.fields import OmitEmpty
 
 SERVER_PREFIX = "server://"
 """The prefix of the URI that stands for a server in statuses and records."""
@@ -47,9 +47,7 @@ class ServerRequest(ApiModel):
 
     path: UrlPath = "/predict"
     """Path to which callers POST for predictions. Only these are split, mirrored and judged."""
-    method: Annotated[Method | None, Field(exclude_if=operator.not_)] = Field(
-        default=None, repr=False
-    )
+    method: OmitEmpty[Method | None] = Field(default=None, repr=False)
     """Their method. `GET` needs the goal `feedback`. Default: `POST`."""
     server_path: UrlPath | None = None
     """Path to which they are forwarded, if it differs, as with a path for each version."""
@@ -57,9 +55,7 @@ class ServerRequest(ApiModel):
     """Prefixes of other paths on which callers may use any method, instead of only reading. The
     stable revision serves all other paths.
     """
-    credentials: Annotated[Credentials | None, Field(exclude_if=operator.not_)] = Field(
-        default=None, repr=False
-    )
+    credentials: OmitEmpty[Credentials | None] = Field(default=None, repr=False)
     """With `Caller`, only test requests use `secretName`. With `Secret`, every request does.
     Default: `Secret` while `spec.access` is set, and otherwise `Caller`."""
     example: Annotated[str, Field(min_length=1, max_length=MAX_EXAMPLE_LENGTH)] | None = None
@@ -187,9 +183,7 @@ class Server(ApiModel):
     """The server's requests for predictions."""
     response: ServerResponse | None = Field(default=None, repr=False)
     """The predictions in the server's responses."""
-    identity: Annotated[ServerIdentity | None, Field(exclude_if=operator.not_)] = Field(
-        default=None, repr=False
-    )
+    identity: OmitEmpty[ServerIdentity | None] = Field(default=None, repr=False)
     """Detects that another model has replaced this version behind `url`."""
     objective: ServerObjective | None = Field(default=None, repr=False)
     """What the server's model is for. Default: as in `sample`, or else `classify` or `amount`."""
