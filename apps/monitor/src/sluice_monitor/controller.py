@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
@@ -165,7 +166,7 @@ class MonitorController:
         uptime = self._poll.uptime + min(max((now - self._poll.now).total_seconds(), 0), longest)
         revisions: dict[str, list[tuple[str, str]]] = defaultdict(list)
         for body in deployments:
-            if stable := (body.get("status") or {}).get("stable"):
+            if stable := status_of(body).get("stable"):
                 known = self._reconcilers.get(body["metadata"]["uid"])
                 earlier = known.watcher.list_earlier() if known else ()
                 names = (*list_ledger_revisions(stable["name"]), *earlier)

@@ -22,6 +22,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 
 from sluice_monitor.proven_traffic import Proof
@@ -55,7 +56,7 @@ class Deployment:
     @classmethod
     def from_object(cls, body: Object) -> Self:
         """Parse a ModelDeployment that has passed admission."""
-        status = ModelDeploymentStatus.model_validate(body.get("status") or {})
+        status = ModelDeploymentStatus.model_validate(status_of(body))
         stable = status.stable or RevisionStatus()
         if status.phase == RECOMMENDED:  # the version that it replaces still serves
             former = (

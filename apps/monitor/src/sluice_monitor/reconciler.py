@@ -9,7 +9,7 @@ from sluice_core.api.modelmonitor import MonitorStatus
 from sluice_core.api.monitor import Monitor
 from sluice_kube.errors import AlreadyExistsError, ConflictError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_MONITOR, Object, name_of, namespace_of
+from sluice_kube.resources import MODEL_MONITOR, Object, name_of, namespace_of, status_of
 from sluice_ledger.interface import Ledger
 
 from sluice_monitor.assessment import Assessment
@@ -140,7 +140,7 @@ class Reconciler:
         if self._object is None:
             wanted = deployment.build_object(MODEL_MONITOR, deployment.name)
             self._object, self._is_removed = self._api.apply(MODEL_MONITOR, wanted), False
-            self._status = MonitorStatus.model_validate(self._object.get("status") or {})
+            self._status = MonitorStatus.model_validate(status_of(self._object))
             self._written_at = -RENEWAL_SECONDS
         built = build_status(deployment, found, self.watcher.state, self._status, poll.now)
         more = {

@@ -13,7 +13,7 @@ from sluice_core.api.serving import Outputs, Stream
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, status_of
 
 from sluice_streams.settings import Settings
 
@@ -65,7 +65,7 @@ def _parse(body: Object) -> Deployment:
     spec = read_serving_spec(body)
     return Deployment(
         stream=Stream.model_validate(spec["stream"]) if spec.get("stream") else None,
-        status=ModelDeploymentStatus.model_validate(body.get("status") or {}),
+        status=ModelDeploymentStatus.model_validate(status_of(body)),
         outputs=Outputs.model_validate(spec["outputs"]) if "outputs" in spec else None,
     )
 

@@ -9,7 +9,13 @@ from math import ceil
 
 from sluice_core.api.serving import Autoscaling
 from sluice_kube.interface import Plain
-from sluice_kube.resources import DEPLOYMENT_LABEL, SELDON_DEPLOYMENT, Object, name_of
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    SELDON_DEPLOYMENT,
+    Object,
+    list_conditions,
+    name_of,
+)
 
 from sluice_operator.backend.observed import ScalingLimit
 from sluice_operator.backend.target import DeploymentTarget
@@ -62,7 +68,7 @@ def find_limit(target: DeploymentTarget, autoscalers: Iterable[Object]) -> Scali
     if target.autoscaling is None:
         return None
     for body in sorted(autoscalers, key=name_of):
-        conditions = {one["type"]: one for one in (body.get("status") or {}).get("conditions", ())}
+        conditions = {one["type"]: one for one in list_conditions(body)}
         for condition in (conditions.get(kind, {}) for kind in ("AbleToScale", "ScalingActive")):
             if condition.get("status") == "False":
                 return _describe_failure(name_of(body), condition)

@@ -18,7 +18,15 @@ from typing import Any
 from sluice_base.times import parse_timestamp
 from sluice_core.api.v1alpha1 import API_VERSION, KIND
 from sluice_kube.interface import Plain
-from sluice_kube.resources import DEPLOYMENT_LABEL, EPOCH_ANNOTATION, MANAGED_BY, Kind, Object
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    EPOCH_ANNOTATION,
+    MANAGED_BY,
+    Kind,
+    Object,
+    annotations_of,
+    labels_of,
+)
 
 from sluice_operator.backend.target import DeploymentTarget
 from sluice_operator.kube.rbac import SERVER_TEMPLATE
@@ -134,19 +142,19 @@ def read_owner_uid(body: Object) -> str:
 
 def annotation(body: Object, key: str) -> str:
     """Return an annotation's value, or "" if it is missing."""
-    return str((body["metadata"].get("annotations") or {}).get(key, ""))
+    return str(annotations_of(body).get(key, ""))
 
 
 def is_ours(body: Object, deployment: str) -> bool:
     """Return whether Sluice created the object for this deployment."""
-    labels = body["metadata"].get("labels") or {}
+    labels = labels_of(body)
     managed = all(labels.get(key) == value for key, value in MANAGED_BY.items())
     return managed and labels.get(DEPLOYMENT_LABEL) == deployment
 
 
 def is_model_server(body: Object) -> bool:
     """Return whether the object belongs to the Kubernetes backend."""
-    return bool(SERVER_LABEL.items() <= (body["metadata"].get("labels") or {}).items())
+    return bool(SERVER_LABEL.items() <= labels_of(body).items())
 
 
 def is_terminating(body: Object) -> bool:

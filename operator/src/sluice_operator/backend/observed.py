@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from sluice_core.types import Routes
-from sluice_kube.resources import Kind, Object, name_of
+from sluice_kube.resources import Kind, Object, list_conditions, name_of, status_of
 
 Objects = Mapping[Kind, tuple[Object, ...]]
 """The cached objects of a deployment, by kind."""
@@ -62,7 +62,7 @@ class ObservedObjects:
         workload = next((one for one in self.stateful_sets if name_of(one) == server), None)
         if workload is None:
             return None
-        return int((workload.get("status") or {}).get("readyReplicas") or 0)
+        return int(status_of(workload).get("readyReplicas") or 0)
 
 
 def find_pod_problems(workload: Object, pods: Sequence[Object]) -> Iterator[str]:
@@ -81,12 +81,7 @@ def find_pod_problems(workload: Object, pods: Sequence[Object]) -> Iterator[str]
             yield f"the Deployment {name_of(workload)} has no Pods: {condition.get('message')}"
 
 
-def list_conditions(body: Object) -> Sequence[Object]:
-    """Return the status conditions of an object."""
-    return (body.get("status") or {}).get("conditions") or ()
-
-
 def list_containers(pod: Object) -> list[Object]:
     """Return the status of each container, starting with the init containers."""
-    status = pod.get("status") or {}
+    status = status_of(pod)
     return [*status.get("initContainerStatuses", ()), *status.get("containerStatuses", ())]

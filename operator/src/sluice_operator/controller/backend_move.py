@@ -12,7 +12,7 @@ from sluice_core.api.backends import BackendType
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, Object, name_of
+from sluice_kube.resources import DEPLOYMENT, SELDON_MODEL, Object, name_of, status_of
 
 from sluice_operator.backend.interface import Backend
 from sluice_operator.backend.kubernetes.engine import KubernetesEngine
@@ -148,7 +148,7 @@ def needs_relay(body: Object, spec: Spec) -> bool:
 
     A candidate does not count. Moving a stable package for it could break that package's clients.
     """
-    status = body.get("status") or {}
+    status = status_of(body)
     if "stable" not in status:
         return spec.model.is_relayed
     return any("server" in status.get(role, ()) for role in ("stable", "previous", "standby"))

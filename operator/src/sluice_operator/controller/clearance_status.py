@@ -18,7 +18,7 @@ from sluice_core.api.status import (
 from sluice_core.clearance import Approval, Clearance, Effect, Requirement
 from sluice_core.governance.approvals import REFUSALS, get_sequence
 from sluice_core.text import format_message, format_time
-from sluice_kube.resources import MODEL_APPROVAL, Object
+from sluice_kube.resources import MODEL_APPROVAL, Object, status_of
 
 from sluice_operator.controller.governance_objects import parse_approval
 from sluice_operator.rollout.conditions import Condition
@@ -31,7 +31,7 @@ _RANKS = {one.value: one.rank for one in RiskClass}
 def restore_governance(body: Object) -> GovernanceStatus | None:
     """Return the saved `status.governance`, unless it is missing or damaged."""
     try:
-        return GovernanceStatus.model_validate((body.get("status") or {}).get("governance"))
+        return GovernanceStatus.model_validate(status_of(body).get("governance"))
     except ValueError:
         return None
 

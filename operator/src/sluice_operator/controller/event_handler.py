@@ -24,6 +24,7 @@ from sluice_kube.resources import (
     VIRTUAL_SERVICE,
     Kind,
     Object,
+    labels_of,
     name_of,
     namespace_of,
 )
@@ -162,7 +163,7 @@ def owner_key(kind: Kind, body: Object) -> Key | None:
         return namespace_of(body), name_of(body)
     if kind == VIRTUAL_SERVICE:  # Seldon gives it the name of its SeldonDeployment, and no label
         return namespace_of(body), name_of(body)
-    owner = body["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL)
+    owner = labels_of(body).get(DEPLOYMENT_LABEL)
     if kind == AUTOSCALER:
         owner = read_deployment(body)
     return (namespace_of(body), owner) if owner else None

@@ -20,7 +20,7 @@ from sluice_kube.client import ClientOptions, KubernetesClient
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
 from sluice_kube.login import login
-from sluice_kube.resources import EVENT, Object, name_of, namespace_of
+from sluice_kube.resources import EVENT, Object, name_of, namespace_of, status_of
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.http_client import HttpLedger
 from sluice_ledger.interface import Ledger
@@ -114,7 +114,7 @@ class SharedClients:
             labels = self.prometheus.labels | self._labels(body)
             serving = PackageAwareEngine(
                 engine=serving,
-                status=body.get("status") or {},
+                status=status_of(body),
                 read=partial(read_digests, self.prometheus.api, labels),
             )
         backend = engine.current if isinstance(engine, BackendPair) else spec.backend.type
@@ -153,7 +153,7 @@ class SharedClients:
         backend: Backend
         if self._may_move(body, spec):
             require_listed(self.store, key[0])
-            status = body.get("status") or {}
+            status = status_of(body)
             candidate = status.get("candidate", {}).get("name", "")
             target = replace(target, running=find_running(self.store, *key), candidate=candidate)
             backend = BackendPair(

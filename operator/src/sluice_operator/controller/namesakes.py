@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 from sluice_core.phase import Phase
-from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, Kind, Object, name_of, namespace_of, status_of
 
 from sluice_operator.controller.workqueue import Key
 from sluice_operator.kube.cache import ObjectCache
@@ -114,7 +114,7 @@ class Namesakes:
 
 
 def _read_holder(body: Object, sharing: Sharing) -> _Holder:
-    phase = (body.get("status") or {}).get("phase", Phase.PENDING)
+    phase = status_of(body).get("phase", Phase.PENDING)
     return _Holder(
         claims=tuple(_list_claims(body, sharing)),
         has_started=phase != Phase.PENDING,

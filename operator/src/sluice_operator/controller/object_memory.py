@@ -28,6 +28,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 from typing_extensions import override
 
@@ -200,7 +201,7 @@ class ObjectMemory(Memory):
     def _add_stall(self, result: Reconciliation, shown: Plain) -> bool:
         """Add a notification if the status shows a new stall, and return whether it does."""
         state, since = self.state, shown.get("notifiedStall")
-        stored = (self.body.get("status") or {}).get("notifiedStall")
+        stored = status_of(self.body).get("notifiedStall")
         if not since or since in {stored, state.notified_stall}:
             return False
         entry = build_stall_notification(self._build_transition(result), shown, result.seen.now)
@@ -210,7 +211,7 @@ class ObjectMemory(Memory):
     def _add_failures(self, result: Reconciliation, shown: Plain) -> bool:
         """Add a notification for each new failure in the status, and return whether it has any."""
         state, failures = self.state, find_failures(shown)
-        known = find_failures(self.body.get("status") or {}).keys() | state.notified_failures
+        known = find_failures(status_of(self.body)).keys() | state.notified_failures
         entries = tuple(
             build_failure_notification(self._build_transition(result), one, result.seen.now)
             for key, one in failures.items()
@@ -296,7 +297,7 @@ def write_status(
     """
     written = cluster.replace_status(MODEL_DEPLOYMENT, {**body, "status": shown})
     store.put(MODEL_DEPLOYMENT, written)
-    state.known = dict(written.get("status") or {})
+    state.known = dict(status_of(written))
     return written
 
 

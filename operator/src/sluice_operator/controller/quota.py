@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from sluice_core.types import DesiredTraffic, ServingStatus
 from sluice_kube.errors import ClusterError
-from sluice_kube.resources import SELDON_DEPLOYMENT, STATEFUL_SET, Object, name_of
+from sluice_kube.resources import SELDON_DEPLOYMENT, STATEFUL_SET, Object, name_of, status_of
 
 from sluice_operator.backend.seldon.v1_workloads import CONTAINER, SHADOW, workload_names
 from sluice_operator.kube.cache import ObjectCache
@@ -78,10 +78,10 @@ class QuotaAwareEngine:
         An event outlives its cause, so it is ignored once the Pods exist.
         """
         for body in self.store.owned(STATEFUL_SET, self.namespace, name):
-            if (body.get("status") or {}).get("replicas", 0) < body["spec"].get("replicas", 1):
+            if status_of(body).get("replicas", 0) < body["spec"].get("replicas", 1):
                 yield name_of(body), body["metadata"]["uid"]
         for body in self.store.owned(SELDON_DEPLOYMENT, self.namespace, name):
-            counts = (body.get("status") or {}).get("deploymentStatus") or {}
+            counts = status_of(body).get("deploymentStatus") or {}
             for revision, workload in _list_workloads(name, serving.waiting):
                 found = counts.get(workload) or {}
                 if found.get("replicas", 0) <= found.get("availableReplicas", 0):

@@ -27,7 +27,14 @@ from sluice_kube.errors import (
     UnavailableError,
 )
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, name_of, namespace_of
+from sluice_kube.resources import (
+    FINALIZER,
+    MODEL_DEPLOYMENT,
+    Object,
+    name_of,
+    namespace_of,
+    status_of,
+)
 
 from sluice_operator.backend.kubernetes.routes import LoadedRoutes
 from sluice_operator.backend.objects import is_model_server
@@ -412,7 +419,7 @@ class Reconciler:
     def _load_state(self, key: Key, body: Object) -> DeploymentState:
         """Return the state, reloading it if the status changed externally or the UID is new."""
         state = self._states.get(key)
-        known = body.get("status") or {}
+        known = status_of(body)
         uid = body["metadata"]["uid"]
         if state is not None and state.uid == uid and state.known == known:
             return state
@@ -441,7 +448,7 @@ class Reconciler:
             ClusterError: Fencing failed, so no decision may be made yet.
         """
         status = replace(state.status, epoch=state.status.epoch + 1)
-        shown = dict(body.get("status") or {})
+        shown = dict(status_of(body))
         shown["traffic"] = {**shown.get("traffic", {}), "epoch": status.epoch}
         written = write_status(self._deps.cluster, self._deps.store, state, body, shown)
         state.status, state.saved = status, replace(state.saved, epoch=status.epoch)
@@ -545,7 +552,7 @@ def _show_settings(body: Object, governed: Governed) -> Object:
     """Return the object with the settings of this pass, which are not stored yet."""
     settings = governed.status and governed.status.settings
     governance = {"settings": settings.to_dict()} if settings else {}
-    return {**body, "status": {**(body.get("status") or {}), "governance": governance}}
+    return {**body, "status": {**status_of(body), "governance": governance}}
 
 
 def _is_status_lost(body: Object, status: Status) -> bool:

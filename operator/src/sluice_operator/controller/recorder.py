@@ -35,6 +35,7 @@ from sluice_kube.resources import (
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
     Object,
+    status_of,
 )
 
 from sluice_operator.controller.desired_spec import uses_templates
@@ -148,7 +149,7 @@ class RunRecorder:
     ) -> None:
         status = state.status
         run = state.runs.get(attempt) or self._run(state, body, attempt)
-        shown = _merged(run.get("status") or {}, writes, attempt)
+        shown = _merged(status_of(run), writes, attempt)
         if attempt == status.attempt:
             kept = state.spec if uses_templates(body) else None
             shown |= {"checkpoint": dump_checkpoint(status, kept)}

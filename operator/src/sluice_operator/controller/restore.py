@@ -16,7 +16,14 @@ from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Phase
 from sluice_core.tally import ModelObjective, Tally
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import ROLLOUT_RUN, Object, name_of, namespace_of, resource_version
+from sluice_kube.resources import (
+    ROLLOUT_RUN,
+    Object,
+    name_of,
+    namespace_of,
+    resource_version,
+    status_of,
+)
 
 from sluice_operator.controller.status import parse_optional_time
 from sluice_operator.controller.stored_messages import restore_message
@@ -173,7 +180,7 @@ def parse_status(body: Object) -> Status:
     Raises:
         StatusFormatError: The status has unexpected content.
     """
-    plain = body.get("status") or {}
+    plain = status_of(body)
     try:
         status = _build_status(name_of(body), plain) if plain else Status(deployment=name_of(body))
         if status.is_external:
@@ -195,7 +202,7 @@ def restore_registry(body: Object, status: Status) -> RegistryStatus:
     cannot take `champion` from a newer one.
     """
     try:
-        return RegistryStatus.model_validate((body.get("status") or {}).get("registry"))
+        return RegistryStatus.model_validate(status_of(body).get("registry"))
     except ValueError:
         return mark_reported(RegistryStatus(), status)
 

@@ -16,7 +16,7 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.telemetry.otlp import SCOPE
 from sluice_core.types import Verdict
 from sluice_kube.interface import Plain
-from sluice_kube.resources import Object, namespace_of
+from sluice_kube.resources import Object, namespace_of, status_of
 
 from sluice_operator.controller.status import parse_time
 
@@ -52,7 +52,7 @@ def build_spans(before: Object, run: Object, resource: Resource) -> list[Readabl
 
 
 def _count_decisions(run: Object) -> int:
-    status = run.get("status") or {}
+    status = status_of(run)
     return len(status.get("decisions", ())) + int(status.get("omitted", 0))
 
 

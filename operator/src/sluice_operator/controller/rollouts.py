@@ -19,6 +19,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     resource_version,
+    status_of,
 )
 
 if TYPE_CHECKING:
@@ -167,7 +168,7 @@ class Rollouts:
 
         for body in self.actions(name):
             if action.id.endswith(f".{body['metadata']['uid']}"):
-                return ActionStatus.model_validate(body.get("status") or {})
+                return ActionStatus.model_validate(status_of(body))
         return ActionStatus()
 
     def runs(self, name: str) -> list[Object]:

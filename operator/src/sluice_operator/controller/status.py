@@ -24,7 +24,7 @@ from sluice_judge.bursts import find_burst_size
 from sluice_judge.segment_findings import list_findings, list_unjudged_columns
 from sluice_judge.verdict import estimate_effect, find_warning
 from sluice_kube.interface import Plain
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, list_conditions, status_of
 
 from sluice_operator.controller import log_status
 from sluice_operator.controller.clearance_status import format_waiting_change
@@ -151,7 +151,7 @@ class StatusView:
         if (waiting := self._held_fields) and not self.stall.reason:
             message = format_message(f"{message}; {format_waiting_change(waiting)}")
         gates = list(self.gates.values()) if _is_judging(status) or status.is_following else []
-        before, gates = body.get("status") or {}, add_waits(spec, status, gates, seen.now)
+        before, gates = status_of(body), add_waits(spec, status, gates, seen.now)
         forecaster = Forecaster(spec=spec, status=status, gates=gates, before=before, now=seen.now)
         registry, generation = self.external.registry, body["metadata"].get("generation", 0)
         if self.external.is_resolving:
@@ -204,7 +204,7 @@ class StatusView:
         """Return the attempt's backtest, which stays visible until the next attempt."""
         is_over = not (self.status.on_trial or self.status.phase is Phase.ROLLING_BACK)
         if is_over or self.spec.strategy.backtest is None:
-            return (body.get("status") or {}).get("backtest") if is_over else None
+            return status_of(body).get("backtest") if is_over else None
         found = summarize_backtest(self.spec, self.status)
         if found is None:
             return None
@@ -234,7 +234,7 @@ class StatusView:
                 reason=one.get("reason", ""),
                 message=one.get("message", ""),
             )
-            for one in (body.get("status") or {}).get("conditions", ())
+            for one in list_conditions(body)
             if one["type"] in {QUALITY_JUDGED, COMPATIBLE, FEATURES_VERIFIED, USERS_COUNTED}
             and one.get("reason") != OVERTURNED  # a user has accepted it
             and all(one["type"] != current.type for current in self.conditions)
@@ -506,7 +506,7 @@ def _with_transition_times(
 
     Source: metav1.Condition, lastTransitionTime changes only with the status.
     """
-    before = {c["type"]: c for c in (body.get("status") or {}).get("conditions", ())}
+    before = {c["type"]: c for c in list_conditions(body)}
     return [_condition(c, before.get(c.type), now, generation) for c in conditions]
 
 

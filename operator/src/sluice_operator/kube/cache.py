@@ -16,6 +16,7 @@ from sluice_kube.resources import (
     MODEL_APPROVAL,
     Kind,
     Object,
+    labels_of,
     name_of,
     namespace_of,
     resource_version,
@@ -175,7 +176,7 @@ def _key(body: Object) -> Key:
 
 def _owner(kind: Kind, body: Object) -> Key | None:
     """Return the key of the ModelDeployment that the object was created for, or None."""
-    name = (body["metadata"].get("labels") or {}).get(DEPLOYMENT_LABEL)
+    name = labels_of(body).get(DEPLOYMENT_LABEL)
     if kind == MODEL_APPROVAL:  # labels can be edited, and a local file can contain anything
         name = spec.get("target") if isinstance(spec := body.get("spec"), dict) else None
     return (namespace_of(body), str(name)) if name else None

@@ -51,6 +51,7 @@ from sluice_kube.resources import (
     ROLLOUT_ACTION,
     Kind,
     Object,
+    labels_of,
 )
 from sluice_package.atomic_write import write_atomically
 
@@ -150,9 +151,7 @@ class FolderApiServer:
         with self._locked_to_read():
             found = (self._read_or_warn(kind, key) for key in self.keys(kind, namespace))
             bodies = (record.body for record in found if record is not None)
-            chosen = (
-                b for b in bodies if matches_selector(b["metadata"].get("labels", {}), selector)
-            )
+            chosen = (b for b in bodies if matches_selector(labels_of(b), selector))
             return ObjectList(chosen, version=self.version)
 
     def create(self, kind: Kind, body: Object) -> Object:

@@ -19,7 +19,7 @@ from sluice_core.errors import SpecError
 from sluice_core.types import Observation, ServingStatus, parse_pins
 from sluice_kube.errors import SluiceError
 from sluice_kube.interface import Plain
-from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, Object
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, ROLLOUT_RUN, Object, status_of
 
 from sluice_operator.controller.desired_spec import freeze_spec
 from sluice_operator.controller.recorder import rollout_run_object
@@ -55,7 +55,7 @@ def migrate(home: Home) -> None:
 
 
 def _migrate_pins(home: Home, body: Object, folder: Path) -> None:
-    status = body.get("status") or {}
+    status = status_of(body)
     identities = status.get("identities", [])
     used = {one.get("revision", {}).get("name", "") for one in status.get("history", ())}
     used.update(one["name"] for role in _ROLES if (one := status.get(role)))

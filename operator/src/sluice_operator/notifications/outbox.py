@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from pydantic import ValidationError
 from sluice_core.api.status import MAX_NOTIFICATIONS, NotificationStatus
 from sluice_core.types import Event
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, status_of
 
 from sluice_operator.notifications.events import DEPLOYMENT_TYPES, EventType
 from sluice_operator.notifications.receivers import Receiver
@@ -139,7 +139,7 @@ def build_outbox(
 def restore_notifications(body: Object) -> tuple[NotificationStatus, ...]:
     """Return the stored notifications. Damaged ones are ignored, so that rollouts continue."""
     try:
-        stored = (body.get("status") or {}).get("notifications", ())
+        stored = status_of(body).get("notifications", ())
         return tuple(map(NotificationStatus.model_validate, stored))
     except (ValidationError, TypeError):
         return ()

@@ -25,7 +25,7 @@ from sluice_core.types import (
     UserTraffic,
     Window,
 )
-from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_kube.resources import Object, name_of, namespace_of, status_of
 
 from sluice_operator.evidence.by_user import EvidenceByUser
 from sluice_operator.evidence.latency_buckets import NO_STABLE_TRAFFIC
@@ -184,7 +184,7 @@ def add_stream(watch: StreamWatch, clients: Clients, body: Object, spec: Spec) -
     """Return clients that count records, and that include the scorer in a rollback."""
     if spec.stream is None or spec.stream.input is None:
         return replace(clients, evidence=CombinedEvidence(clients.evidence, None))
-    key, status = (namespace_of(body), name_of(body)), body.get("status") or {}
+    key, status = (namespace_of(body), name_of(body)), status_of(body)
     reading, serving = watch.read(key), clients.serving
     if status.get("phase") == Phase.ROLLING_BACK:
         epoch = status.get("traffic", {}).get("epoch", 0)

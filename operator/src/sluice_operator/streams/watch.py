@@ -25,7 +25,7 @@ from sluice_core.governance.settings import read_serving_spec
 from sluice_core.phase import IDLE_PHASES
 from sluice_core.types import Outage
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, namespace_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, list_conditions, name_of, namespace_of
 
 from sluice_operator.evidence.outage import (
     MAX_AGE_SECONDS,
@@ -297,5 +297,5 @@ def _wants_stream(body: Object | None) -> bool:
 
 
 def _shows_stream(body: Object) -> bool:
-    conditions = (body.get("status") or {}).get("conditions", ())
+    conditions = list_conditions(body)
     return any(one.get("type") == STREAM_LAGGING for one in conditions)

@@ -23,8 +23,10 @@ from sluice_kube.resources import (
     Object,
     format_selector,
     has_condition,
+    labels_of,
     name_of,
     namespace_of,
+    status_of,
 )
 
 from sluice_operator.backend.local.free_ports import format_url
@@ -146,13 +148,11 @@ def _build_selector(deployment: str) -> dict[str, str]:
 
 
 def _is_ours(workload: Object, deployment: str) -> bool:
-    return bool(
-        _build_selector(deployment).items() <= workload["metadata"].get("labels", {}).items()
-    )
+    return bool(_build_selector(deployment).items() <= labels_of(workload).items())
 
 
 def _find_replica(pod: Object) -> Replica | None:
-    status = pod.get("status") or {}
+    status = status_of(pod)
     if status.get("phase") != "Running" or not status.get("podIP"):
         return None
     container = next((c for c in pod["spec"]["containers"] if c["name"] == CONTAINER), None)

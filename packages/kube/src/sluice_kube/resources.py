@@ -1,6 +1,6 @@
 """The resource kinds that Sluice reads or writes, and the labels that mark its objects."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -127,6 +127,26 @@ def namespace_of(body: Object) -> str:
     return str(body["metadata"].get("namespace", ""))
 
 
+def labels_of(body: Object) -> dict[str, Any]:
+    """Return the labels of an object or a Pod template."""
+    return body["metadata"].get("labels") or {}
+
+
+def annotations_of(body: Object) -> dict[str, Any]:
+    """Return the annotations of an object or a Pod template."""
+    return body["metadata"].get("annotations") or {}
+
+
+def status_of(body: Object) -> dict[str, Any]:
+    """Return the object's status, which is empty until a controller writes it."""
+    return body.get("status") or {}
+
+
+def list_conditions(body: Object) -> Sequence[Object]:
+    """Return the status conditions of an object."""
+    return status_of(body).get("conditions") or ()
+
+
 def format_selector(labels: Mapping[str, str]) -> str:
     """Return the label selector that requires all of these labels."""
     return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
@@ -134,8 +154,7 @@ def format_selector(labels: Mapping[str, str]) -> str:
 
 def has_condition(body: Object, *types: str) -> bool:
     """Return whether a status condition of one of these types is true."""
-    conditions = (body.get("status") or {}).get("conditions") or ()
-    return any(one["type"] in types and one["status"] == "True" for one in conditions)
+    return any(one["type"] in types and one["status"] == "True" for one in list_conditions(body))
 
 
 def resource_version(body: Object) -> int:

@@ -12,7 +12,7 @@ from sluice_core.api.v1alpha1 import BacktestStep, Spec
 from sluice_core.backtest import BACKTEST, Backtest, name_failure
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_kube.resources import Object, name_of, namespace_of, status_of
 from sluice_ledger.errors import LedgerError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import DocumentKey, DocumentKind
@@ -44,7 +44,7 @@ class BacktestRunner:
     def reconcile(self, body: Object, now: datetime) -> None:
         """Take the next step without waiting. The next pass retries after an outage."""
         with suppress(SluiceError, LedgerError):
-            if (body.get("status") or {}).get("backtestGates"):
+            if status_of(body).get("backtestGates"):
                 self._follow(body, now)
             elif self._run and not self._run.is_reported:  # the status names a failed run's log
                 report = self._launcher.poll(namespace_of(body), self._run.name)

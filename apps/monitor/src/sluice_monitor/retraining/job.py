@@ -23,6 +23,8 @@ from sluice_kube.resources import (
     POD,
     TRAINING_RUN,
     Object,
+    labels_of,
+    list_conditions,
     name_of,
     namespace_of,
 )
@@ -85,7 +87,7 @@ class JobLauncher:
         selector = f"batch.kubernetes.io/controller-uid={job['metadata']['uid']}"
         pods = self._api.list(POD, namespace, selector=selector)
         state = _find_worker_state(pods[-1]) if pods else {}
-        conditions = job.get("status", {}).get("conditions", ())
+        conditions = list_conditions(job)
         reasons = {one["type"]: one.get("reason") for one in conditions if one["status"] == "True"}
         # a sidecar keeps the Job from ending until its deadline, which deletes the report
         if "terminated" in state or reasons.keys() & {"Complete", "Failed"}:
@@ -93,7 +95,7 @@ class JobLauncher:
             return _report_end(job, state.get("terminated", {}), is_late=is_late)
         if state and "waiting" not in state:
             return Report()
-        unmet = (one for pod in pods[-1:] for one in pod.get("status", {}).get("conditions", ()))
+        unmet = (one for pod in pods[-1:] for one in list_conditions(pod))
         reason = state.get("waiting", {}).get("reason") or next(
             (one.get("message") for one in unmet if one.get("reason") == "Unschedulable"), "Pending"
         )
@@ -129,7 +131,7 @@ class JobLauncher:
                 f"{about} does not exist; create it, or correct spec.retraining.cronJob",
                 code="CronJobNotFound",
             )
-        if found["metadata"].get("labels", {}).get(RETRAINS_LABEL) != deployment:
+        if labels_of(found).get(RETRAINS_LABEL) != deployment:
             raise LaunchError(
                 f"{about} is not labelled for this deployment; add the label"
                 f" {RETRAINS_LABEL}={deployment}",

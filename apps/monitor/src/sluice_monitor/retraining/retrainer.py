@@ -27,7 +27,14 @@ from sluice_kube.errors import (
     SluiceError,
 )
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, name_of, namespace_of
+from sluice_kube.resources import (
+    MODEL_DEPLOYMENT,
+    TRAINING_RUN,
+    Object,
+    name_of,
+    namespace_of,
+    status_of,
+)
 
 from sluice_monitor.retraining import policy
 from sluice_monitor.retraining.launcher import (
@@ -298,7 +305,7 @@ class Retrainer:
             is not None
             for namespace in self._namespaces
             for body in self._api.list(TRAINING_RUN, namespace)
-            if (body.get("status") or {}).get("state") in ACTIVE_STATES
+            if status_of(body).get("state") in ACTIVE_STATES
             and body["metadata"]["uid"] != run.body["metadata"]["uid"]
         )
 
@@ -314,7 +321,7 @@ def _observe(
     return Observation(
         name=name_of(deployment),
         retraining=Retraining.model_validate(deployment["spec"].get("retraining") or {}),
-        rollout=ModelDeploymentStatus.model_validate(deployment.get("status") or {}),
+        rollout=ModelDeploymentStatus.model_validate(status_of(deployment)),
         generation=generation(deployment),
         is_suspended=bool(deployment["spec"].get("suspend")) or is_deleted(deployment),
         created_at=datetime.fromisoformat(deployment["metadata"]["creationTimestamp"]),

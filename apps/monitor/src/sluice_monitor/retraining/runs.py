@@ -30,8 +30,10 @@ from sluice_kube.resources import (
     TRAINING_RUN,
     Kind,
     Object,
+    annotations_of,
     name_of,
     namespace_of,
+    status_of,
 )
 
 ACTIVE_STATES: Final = frozenset({TrainingState.STARTING, TrainingState.RUNNING})
@@ -69,7 +71,7 @@ class Run:
             return cls(
                 body=body,
                 spec=TrainingRunSpec.model_validate(body["spec"]),
-                status=TrainingRunStatus.model_validate(body.get("status") or {}),
+                status=TrainingRunStatus.model_validate(status_of(body)),
             )
         except ValidationError as error:
             first = error.errors()[0]
@@ -159,7 +161,7 @@ def adopt_run(api: KubernetesApi, run: Run, deployment: Object) -> Run:
 
 def is_restored(run: Run, deployment: Object) -> bool:
     """Return whether the run was requested for an earlier deployment with the same name."""
-    owner = run.body["metadata"].get("annotations", {}).get(OWNER_ANNOTATION)
+    owner = annotations_of(run.body).get(OWNER_ANNOTATION)
     return owner not in {None, deployment["metadata"]["uid"]}
 
 

@@ -9,14 +9,13 @@ from sluice_base.masking import hide_passwords
 from sluice_base.times import parse_timestamp
 from sluice_core.text import escape_controls
 from sluice_core.types import Routes
-from sluice_kube.resources import Object, name_of, namespace_of
+from sluice_kube.resources import Object, list_conditions, name_of, namespace_of, status_of
 
 from sluice_operator.backend.kubernetes.render import LOCATION_ANNOTATION, REVISION_LABEL
 from sluice_operator.backend.objects import TRIED_ANNOTATION, annotation, is_terminating
 from sluice_operator.backend.observed import (
     Readiness,
     find_pod_problems,
-    list_conditions,
     list_containers,
 )
 from sluice_operator.gateway.traffic import is_routed
@@ -57,7 +56,7 @@ def find_readiness(
     ready, failed, waiting = set(), {}, {}
     for revision, workload in workloads.items():
         own = [one for one in pods if _is_current(one, workload)]
-        available = (workload.get("status") or {}).get("availableReplicas", 0)
+        available = status_of(workload).get("availableReplicas", 0)
         is_whole = available >= workload["spec"]["replicas"]
         if available and (is_whole or is_routed(revision, [routes]) or _was_whole(workload)):
             ready.add(revision)
@@ -142,7 +141,7 @@ def _format_advice(workload: Object) -> str:
 def _is_current(pod: Object, workload: Object) -> bool:
     """Return whether a Pod belongs to the latest try of a revision."""
     is_latest = annotation(pod, TRIED_ANNOTATION) == annotation(workload, TRIED_ANNOTATION)
-    has_ended = is_terminating(pod) or (pod.get("status") or {}).get("phase") == "Failed"
+    has_ended = is_terminating(pod) or status_of(pod).get("phase") == "Failed"
     return get_revision(pod) == get_revision(workload) and is_latest and not has_ended
 
 

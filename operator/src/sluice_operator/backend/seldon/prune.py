@@ -14,6 +14,7 @@ from sluice_kube.resources import (
     Kind,
     Object,
     name_of,
+    status_of,
 )
 
 from sluice_operator.backend.objects import Removal, is_terminating, plan_removal
@@ -93,7 +94,7 @@ def _is_held(server: Object) -> bool:
     Seldon 2.6.0 updates that count only after an event of a Model, so it can stay wrong forever.
     """
     has_finalizer = SERVER_FINALIZER in (server["metadata"].get("finalizers") or ())
-    return has_finalizer and bool((server.get("status") or {}).get("loadedModels"))
+    return has_finalizer and bool(status_of(server).get("loadedModels"))
 
 
 def _routed(seen: ObservedObjects) -> set[str]:

@@ -25,7 +25,14 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from sluice_base.times import parse_timestamp
-from sluice_kube.resources import DEPLOYMENT_LABEL, Object, name_of, namespace_of
+from sluice_kube.resources import (
+    DEPLOYMENT_LABEL,
+    Object,
+    labels_of,
+    list_conditions,
+    name_of,
+    namespace_of,
+)
 
 from sluice_operator.backend.observed import ObservedObjects
 from sluice_operator.backend.target import DeploymentTarget
@@ -106,26 +113,26 @@ def read_size(server: Object) -> Size:
 
 def _find_unready_condition(server: Object) -> Object | None:
     """Return the condition that reports an unready Pod in any Seldon release, or None."""
-    conditions = (server.get("status") or {}).get("conditions") or ()
+    conditions = list_conditions(server)
     return next((one for one in conditions if one.get("reason", "").endswith(UNREADY_REASON)), None)
 
 
 def keeps_routes(server: Object) -> bool:
     """Return whether this Seldon release keeps serving a Model with missing replicas."""
-    conditions = (server.get("status") or {}).get("conditions") or ()
+    conditions = list_conditions(server)
     return any(one.get("type") == KEEPS_ROUTES for one in conditions)
 
 
 def lacks_pods(server: Object) -> bool:
     """Return whether a later release reports a missing Pod. A Model on all Pods cannot load."""
-    conditions = (server.get("status") or {}).get("conditions") or ()
+    conditions = list_conditions(server)
     return any(c.get("type") == KEEPS_ROUTES and c.get("status") == "False" for c in conditions)
 
 
 def is_exclusive(server: Object) -> bool:
     """Return whether a managed Server's only capability is its name, which one Model requires."""
     return (server.get("spec") or {}).get("capabilities") == [name_of(server)] and (
-        DEPLOYMENT_LABEL in (server["metadata"].get("labels") or {})
+        DEPLOYMENT_LABEL in labels_of(server)
     )
 
 
@@ -159,7 +166,7 @@ def can_load(name: str, replicas: int, seen: ObservedObjects) -> bool:
         return False
     ready = seen.count_ready_pods(name)
     if ready is None:  # later releases can run a Server as a Deployment
-        conditions = (server.get("status") or {}).get("conditions") or ()
+        conditions = list_conditions(server)
         return any((one.get("type"), one.get("status")) == ("Ready", "True") for one in conditions)
     pods = count_pods(server)
     return ready >= min(replicas, pods) and pods - ready < replicas

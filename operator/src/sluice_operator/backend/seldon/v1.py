@@ -16,7 +16,14 @@ from sluice_core.api.v1alpha1 import Ingress
 from sluice_core.errors import UnsupportedRoutingError
 from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
-from sluice_kube.resources import SELDON_DEPLOYMENT, VIRTUAL_SERVICE, Object, name_of
+from sluice_kube.resources import (
+    SELDON_DEPLOYMENT,
+    VIRTUAL_SERVICE,
+    Object,
+    annotations_of,
+    name_of,
+    status_of,
+)
 
 from sluice_operator.backend.objects import (
     TRIED_ANNOTATION,
@@ -120,7 +127,7 @@ def readiness(target: DeploymentTarget, objects: Objects) -> Readiness:
     body = _present(target, objects)
     if body is None:
         return Readiness()
-    status, predictors = body.get("status") or {}, _predictors(body)
+    status, predictors = status_of(body), _predictors(body)
     gave_up = status.get("state") == "Failed" and PROGRESS_DEADLINE_WORDS in str(
         status.get("description")
     )
@@ -166,7 +173,7 @@ def uris(target: DeploymentTarget, objects: Objects) -> dict[str, str]:
     body = _present(target, objects)
     if body is None:
         return {}
-    annotations = body["metadata"].get("annotations") or {}
+    annotations = annotations_of(body)
     return {
         key.removeprefix(URI_PREFIX): uri
         for key, uri in annotations.items()
@@ -220,7 +227,7 @@ def _waits_for_replicas(present: Object, revision: Revision) -> bool:
     predictor = _present_predictor(revision, present)
     if predictor is None:
         return False
-    state = (present.get("status") or {}).get("state")
+    state = status_of(present).get("state")
     return state != AVAILABLE or not is_complete(present, predictor)
 
 

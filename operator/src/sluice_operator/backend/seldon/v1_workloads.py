@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from sluice_kube.interface import Plain
-from sluice_kube.resources import Object, name_of
+from sluice_kube.resources import Object, name_of, status_of
 
 from sluice_operator.backend.autoscaler import render_metric
 from sluice_operator.backend.target import DeploymentTarget, LedgerToken
@@ -119,7 +119,7 @@ def was_created(body: Object, predictor: Predictor) -> bool:
 
 
 def _deployment_status(body: Object) -> Mapping[str, Mapping[str, Any]]:
-    return (body.get("status") or {}).get("deploymentStatus") or {}
+    return status_of(body).get("deploymentStatus") or {}
 
 
 def _find_status(

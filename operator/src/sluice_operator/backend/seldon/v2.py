@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     SELDON_MODEL,
     SELDON_SERVER,
     Object,
+    labels_of,
     name_of,
 )
 
@@ -327,9 +328,7 @@ def _find_original(context: RenderContext, name: str) -> Object | None:
         return None
     needs = next(one.requirements for one in context.routing.revisions if one.name == name)
     servers = context.seen.servers
-    shared = (
-        one for one in servers if DEPLOYMENT_LABEL not in (one["metadata"].get("labels") or {})
-    )
+    shared = (one for one in servers if DEPLOYMENT_LABEL not in labels_of(one))
 
     def rank(server: Object) -> tuple[int, bool, str]:
         listed = server["spec"].get("capabilities") or server["spec"].get("extraCapabilities") or ()

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from sluice_core.api.serving import Autoscaling
 from sluice_kube.interface import Plain
-from sluice_kube.resources import SELDON_SERVER, Object, name_of
+from sluice_kube.resources import SELDON_SERVER, Object, name_of, status_of
 
 from sluice_operator.backend.autoscaler import render_behavior, render_metric
 from sluice_operator.backend.observed import ObservedObjects
@@ -65,7 +65,7 @@ def measure_server(server: Object, model: Object | None, seen: ObservedObjects) 
         ready=min(ready, pods),
         spare=count_spare(seen),
         replicas=count_replicas(here) if here else 0,
-        scheduled=int((here.get("status") or {}).get("replicas") or 0),
+        scheduled=int(status_of(here).get("replicas") or 0),
     )
 
 

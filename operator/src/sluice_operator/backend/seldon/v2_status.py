@@ -15,7 +15,9 @@ from sluice_kube.resources import (
     SELDON_MODEL,
     SELDON_SERVER,
     Object,
+    list_conditions,
     name_of,
+    status_of,
 )
 
 from sluice_operator.backend.objects import (
@@ -192,11 +194,11 @@ def _models_with_traffic(target: DeploymentTarget, routes: Routes) -> set[str]:
 
 def count_available(body: Object) -> int:
     """Return the available replicas, which Seldon 2.9 and later report."""
-    return int((body.get("status") or {}).get("availableReplicas") or 0)
+    return int(status_of(body).get("availableReplicas") or 0)
 
 
 def _condition(body: Object) -> Mapping[str, str]:
-    conditions = (body.get("status") or {}).get("conditions") or ()
+    conditions = list_conditions(body)
     return next((one for one in conditions if one.get("type") == READY_CONDITION), {})
 
 

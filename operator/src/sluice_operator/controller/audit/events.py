@@ -23,7 +23,7 @@ from sluice_core.phase import IDLE_PHASES, Outcome, show_log_outcome
 from sluice_core.text import format_message
 from sluice_core.types import Revision
 from sluice_kube.interface import Plain
-from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of
+from sluice_kube.resources import MODEL_APPROVAL, Object, name_of, namespace_of, status_of
 from sluice_ledger.audit import AuditEntry, AuditEvent, AuditKind, derive_event_id
 
 from sluice_operator.controller.clearance import Governed
@@ -163,7 +163,7 @@ def build_verdict_event(
     body: Object, ended: Attempt, status: Status, registry: RegistryStatus | None
 ) -> AuditEvent:
     """Return the outcome of an attempt. The ID has no UID, because a restore changes that."""
-    shown = body.get("status") or {}
+    shown = status_of(body)
     gates = shown.get("gates", ()) if shown.get("attempt") == ended.number else ()
     undone = _find_undone(status, ended)
     return AuditEvent(
@@ -198,7 +198,7 @@ def _find_undone(status: Status, ended: Attempt) -> Revision | None:
 
 def build_record_event(before: Object, after: Object) -> AuditEvent | None:
     """Return the link of a journal that has filled a page, or whose attempt has paused or ended."""
-    old, new = before.get("status") or {}, after["status"]
+    old, new = status_of(before), after["status"]
     last = new.get("decisions", [])[-1:]
     is_at_rest = new.get("outcome") or any(one.get("phase") == "Paused" for one in last)
     has_decided = last != old.get("decisions", [])[-1:]

@@ -8,7 +8,7 @@ from datetime import datetime
 from sluice_core.errors import DamagedError
 from sluice_core.text import format_count
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, name_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_ACTION, name_of, status_of
 from sluice_ledger.audit import (
     AuditEntry,
     AuditEvent,
@@ -145,13 +145,13 @@ class AuditSender:
         self, cluster: KubernetesApi, store: ObjectCache, now: datetime
     ) -> Iterator[AuditEvent]:
         executed = {
-            name_of(body): (body.get("status") or {}).get("lastAction", "").partition(".")[2]
+            name_of(body): status_of(body).get("lastAction", "").partition(".")[2]
             for body in store.all(MODEL_DEPLOYMENT)
             if body["metadata"].get("namespace") == self._namespace
         }
         actions = cluster.list(ROLLOUT_ACTION, self._namespace)
         for action in actions:
-            if (result := action.get("status") or {}).get("at"):
+            if (result := status_of(action)).get("at"):
                 yield build_action_event(action, result)
         present = {"", *(action["metadata"]["uid"] for action in actions)}
         for name, uid in executed.items():

@@ -21,6 +21,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 
 from sluice_operator.backend.kubernetes.routes import LoadedRoutes
@@ -105,7 +106,7 @@ class Gateways:
         if namespace_of(body) not in self.namespaces:
             return PreviewRoute(is_open=False, problem=self._find_obstacle(body))
         found = self._previews.get(namespace_of(body), {}).get(name_of(body), PreviewRoute())
-        is_direct = (body.get("status") or {}).get("backend") == BackendType.KUBERNETES
+        is_direct = status_of(body).get("backend") == BackendType.KUBERNETES
         return found if is_direct else replace(found, settle=SETTLE)
 
     def build_conditions(self, body: Object) -> tuple[Condition, ...]:
@@ -174,9 +175,7 @@ class Gateways:
         """Run one sync pass, and return the time of the last success or reported failure."""
         listed, now = self.store.all(MODEL_DEPLOYMENT), time.monotonic()
         bodies = {name_of(one): one for one in listed if namespace_of(one) == namespace}
-        previewing = [
-            name for name, one in bodies.items() if "preview" in (one.get("status") or {})
-        ]
+        previewing = [name for name, one in bodies.items() if "preview" in status_of(one)]
         try:
             conditions = sync.step(bodies, now)
             self._report_routes(namespace, sync.serials, sync.error)

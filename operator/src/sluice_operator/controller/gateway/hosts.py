@@ -16,8 +16,10 @@ from sluice_kube.resources import (
     SECRET,
     SELDON_MODEL,
     Object,
+    labels_of,
     name_of,
     resource_version,
+    status_of,
 )
 
 from sluice_operator.backend.kubernetes.routes import (
@@ -116,14 +118,14 @@ class HostReader:
     def _build_host(self, body: Object, upstreams: Upstreams | None) -> tuple[object, HostSettings]:
         """Return the inputs that a host is built from, and its settings."""
         name, fields = name_of(body), select_fields(body)
-        revisions = read_revisions(body.get("status") or {})
+        revisions = read_revisions(status_of(body))
         entry = self._store.get(SELDON_MODEL, self._namespace, name)
-        owner = entry["metadata"].get("labels", {}).get(DEPLOYMENT_LABEL, name) if entry else name
+        owner = labels_of(entry).get(DEPLOYMENT_LABEL, name) if entry else name
         split, shadow = find_split(body), _find_shadow(body)
-        preview = read_preview(body.get("status") or {}) if split else None
+        preview = read_preview(status_of(body)) if split else None
         is_direct = bool(upstreams and upstreams.weights) or not (self.has_seldon or entry)
         secret = self._secrets.get(_find_secret(body))
-        paths = read_paths(body.get("status") or {}, upstreams.routes) if upstreams else None
+        paths = read_paths(status_of(body), upstreams.routes) if upstreams else None
         traffic = split, shadow, preview
         basis = fields, revisions, traffic, owner, secret, upstreams, is_direct, paths
         if (known := self._built.get(name)) and known[0] == basis:
@@ -202,11 +204,11 @@ def find_split(body: Object) -> UserSplit | None:
     """Return how the gateway divides the users of a deployment, or None if it does not."""
     if not passes_gateway(body):
         return None
-    return read_split(name_of(body), body.get("status") or {}, body["metadata"].get("uid", ""))
+    return read_split(name_of(body), status_of(body), body["metadata"].get("uid", ""))
 
 
 def _find_shadow(body: Object) -> str:
-    status = (body.get("status") or {}) if passes_gateway(body) else {}
+    status = status_of(body) if passes_gateway(body) else {}
     if status.get("candidate"):
         return str(status["candidate"]["name"]) if _is_mirrored(status.get("traffic")) else ""
     late = status.get("followUp") or {}

@@ -13,7 +13,7 @@ from sluice_core.phase import Outcome, Phase
 from sluice_core.signing.stage import StageOutcome
 from sluice_core.types import REGISTRY_PREFIX
 from sluice_judge.pair_evidence import Concern
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, status_of
 
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.stage_claims import Standing, judge_attempt
@@ -50,7 +50,7 @@ def find_verdict(body: Object, record: RunStatus, candidate: str, baseline: str)
     if _name_version(candidate) == _name_version(baseline):
         text = f"The candidate and the baseline are both {candidate}; use a new version"
         return Answer("SameVersion", text)
-    shown = body.get("status") or {}
+    shown = status_of(body)
     if is_deleted(body) or shown.get("observedGeneration") != generation(body):
         return Answer("StaleStatus", "The latest change to the deployment is not processed yet")
     status = parse_status(body)

@@ -41,6 +41,8 @@ from sluice_kube.resources import (
     SECRET,
     Kind,
     Object,
+    annotations_of,
+    status_of,
 )
 from sluice_ledger.server.errors import HttpError
 from sluice_ledger.server.request_body import check_length
@@ -168,9 +170,9 @@ class VerdictEndpoint:
         body = self.cluster.get(MODEL_DEPLOYMENT, namespace, name)
         if body is None:
             return Answer("UnknownDeployment", f"ModelDeployment {namespace}/{name} does not exist")
-        attempt = (body.get("status") or {}).get("attempt", 0)
+        attempt = status_of(body).get("attempt", 0)
         run = self.cluster.get(ROLLOUT_RUN, namespace, run_name(name, attempt)) or {}
-        record = RunStatus.model_validate(run.get("status") or {})
+        record = RunStatus.model_validate(status_of(run))
         answer = find_verdict(body, record, candidate, baseline)
         if answer.verdict != "Harm" and not self.has_controller():
             text = "No replica of the operator is the leader"
@@ -291,7 +293,7 @@ def _read_version(cluster: KubernetesApi, kind: Kind, namespace: str, name: str)
     template = _get(cluster, kind, namespace, name)["spec"]["template"]
     image = template["spec"]["containers"][0]["image"]
     tag = image.partition("@")[0].rpartition("/")[2].partition(":")[2]
-    if version := template["metadata"].get("annotations", {}).get(VERSION_ANNOTATION, tag):
+    if version := annotations_of(template).get(VERSION_ANNOTATION, tag):
         return str(version)
     raise WorkloadError(
         f"{kind.kind} {name} has no version; tag its image, or set the annotation"

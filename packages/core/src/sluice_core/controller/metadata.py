@@ -3,7 +3,7 @@
 import hashlib
 
 from sluice_kube.interface import Plain
-from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object
+from sluice_kube.resources import FINALIZER, MODEL_DEPLOYMENT, Object, annotations_of, labels_of
 
 RESTORING_ANNOTATION = "sluice.dev/restoring"
 """Set by `sluice backup restore` until a deployment's status and records are restored."""
@@ -19,7 +19,7 @@ def describe_author(user: str, uri: str) -> Plain:
 
 def find_author(body: Object, uri: str) -> str:
     """Return who has applied a model, or "" if the annotation is missing or names another model."""
-    key, _, user = body["metadata"].get("annotations", {}).get(AUTHOR_ANNOTATION, "").partition(" ")
+    key, _, user = annotations_of(body).get(AUTHOR_ANNOTATION, "").partition(" ")
     return str(user) if key == _hash(uri) else ""
 
 
@@ -55,9 +55,9 @@ def is_deleted(body: Object) -> bool:
 
 def is_from_velero(body: Object) -> bool:
     """Return whether Velero has restored the object."""
-    return VELERO_LABEL in body["metadata"].get("labels", {})
+    return VELERO_LABEL in labels_of(body)
 
 
 def is_restoring(body: Object) -> bool:
     """Return whether a restore is in progress. Without its status, the object would look new."""
-    return RESTORING_ANNOTATION in body["metadata"].get("annotations", {}) and not is_deleted(body)
+    return RESTORING_ANNOTATION in annotations_of(body) and not is_deleted(body)

@@ -7,7 +7,7 @@ from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.attestation import AttestationSpec, ModelAttestation
 from sluice_core.api.server import get_model_uri, is_server_uri
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, status_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.registry.uri import parse_alias
 
@@ -42,7 +42,7 @@ def attach_to_deployments(
 
 def _is_return(body: Object, model: Model) -> bool:
     """Return whether this is a rollback, which a new digest would turn into a new release."""
-    is_stable = model.matches((body.get("status") or {}).get("stable"))
+    is_stable = model.matches(status_of(body).get("stable"))
     earlier = (one for one in list_stable_revisions(body) if not one.get("digest"))
     return not is_stable and any(map(model.matches, earlier))
 

@@ -30,6 +30,7 @@ from sluice_kube.resources import (
     MODEL_DEPLOYMENT,
     Object,
     name_of,
+    status_of,
 )
 from sluice_operator.controller.desired_spec import document_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -210,7 +211,7 @@ def _wait_for_assessment(place: Namespace, before: Object, subject: Subject) -> 
 
 def get_governance(body: Object) -> Object:
     """Return `status.governance`, which is empty without a policy."""
-    return (body.get("status") or {}).get("governance") or {}
+    return status_of(body).get("governance") or {}
 
 
 def read_subject(place: Namespace, name: str, *, stable: bool) -> tuple[Object, Subject]:
@@ -310,7 +311,7 @@ def _find_desired(place: Namespace, body: Object) -> Subject | None:
 
 def _find_stable(body: Object) -> Subject | None:
     assessed = get_governance(body).get("stable")
-    revision = (body.get("status") or {}).get("stable")
+    revision = status_of(body).get("stable")
     if not assessed or not revision or revision.get("digest", "") != assessed["digest"]:
         return None
     state = assessed["state"]

@@ -17,7 +17,7 @@ from sluice_core.model_name import format_model
 from sluice_core.phase import DEGRADED, Phase
 from sluice_core.text import format_count
 from sluice_kube.errors import ForbiddenError
-from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION, MODEL_DEPLOYMENT
+from sluice_kube.resources import MODEL_APPROVAL, MODEL_ATTESTATION, MODEL_DEPLOYMENT, status_of
 from sluice_operator.registry.uri import parse_alias
 
 from sluice.services.approvals.attach import submit
@@ -97,7 +97,7 @@ class Sheet:
         """
         self._place = Namespace(target)
         body = self._place.rollouts.find(name)
-        self._body = {**body, "status": body.get("status") or {}}
+        self._body = {**body, "status": status_of(body)}
         self._status = self._body["status"]
         self._loaded: dict[Model, list[AttestationSpec]] = {}
         revision = self._status.get("stable")

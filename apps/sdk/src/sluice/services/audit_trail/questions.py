@@ -10,7 +10,7 @@ from pydantic_core import to_jsonable_python
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
 from sluice_core.api.server import is_server_uri
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, status_of
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 from sluice_ledger.queries import RequestQuery
 from sluice_ledger.validation import MAX_NAME_BYTES, MAX_NAME_LENGTH
@@ -312,7 +312,7 @@ def _list_predictions(
 
 
 def _describe_live(history: DeploymentHistory, body: Object, now: datetime) -> AuditedDeployment:
-    status, declared = body.get("status") or {}, body["spec"].get("governance") or {}
+    status, declared = status_of(body), body["spec"].get("governance") or {}
     traffic, governance = status.get("traffic") or {}, status.get("governance") or {}
     weight = traffic.get("desiredWeight", 0)
     shares = {

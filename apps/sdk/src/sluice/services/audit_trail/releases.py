@@ -11,7 +11,7 @@ from sluice_components.registry import version_by_number
 from sluice_core.model_name import format_model
 from sluice_core.phase import show_log_outcome
 from sluice_kube.errors import RefusedError
-from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object
+from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object, status_of
 from sluice_ledger.audit import AuditEntry, AuditKind
 from sluice_operator.controller.restore import parse_status
 from sluice_operator.controller.rollouts import Rollouts
@@ -111,7 +111,7 @@ def read_releases(target: Target, name: str) -> Releases:
     rollouts = open_rollouts(target)
     body = rollouts.find(name)
     parse_status(body)  # reports a damaged status
-    status = body.get("status") or {}
+    status = status_of(body)
     view = build_current_view(target, body)
     if view.get("logOnly"):
         status = {**status, "history": list(map(_show_recommendation, status.get("history", ())))}
@@ -233,7 +233,7 @@ def _name_attempts(attempts: Iterable[Attempt]) -> dict[str, str]:
 
 
 def _describe_object(body: Object, names: Mapping[str, str]) -> Activity:
-    metadata, facts = body["metadata"], {**body["spec"], **(body.get("status") or {})}
+    metadata, facts = body["metadata"], {**body["spec"], **status_of(body)}
     time = datetime.fromisoformat(facts.get("at") or metadata["creationTimestamp"])
     return _describe(metadata["uid"], time, facts, names)
 

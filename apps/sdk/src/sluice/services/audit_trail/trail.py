@@ -19,6 +19,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery, list_entries
 from sluice_ledger.audit.sql import merge_masked_copies
@@ -204,7 +205,7 @@ class AuditTrail:
         """Yield a gap for each live deployment whose present traffic is not in the log."""
         for key, body in self.live.items():
             traffic = self.histories[key].select(AuditKind.TRAFFIC)
-            epoch = ((body.get("status") or {}).get("traffic") or {}).get("epoch", 0)
+            epoch = (status_of(body).get("traffic") or {}).get("epoch", 0)
             last = traffic[-1].data if traffic else {}
             is_same = last.get("uid") == body["metadata"]["uid"]
             if not (epoch or has_stable(body)) or (is_same and last["epoch"] >= epoch):
@@ -248,7 +249,7 @@ class AuditTrail:
 
 def has_stable(body: Object) -> bool:
     """Return whether a live deployment has a stable revision."""
-    return bool((body.get("status") or {}).get("stable"))
+    return bool(status_of(body).get("stable"))
 
 
 @contextmanager

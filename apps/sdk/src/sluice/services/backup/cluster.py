@@ -40,6 +40,7 @@ from sluice_kube.resources import (
     TRAINING_RUN,
     Kind,
     Object,
+    annotations_of,
     name_of,
     namespace_of,
 )
@@ -221,7 +222,7 @@ class ClusterStore:
         """Return the object without its old UID, versions, owners, finalizers and status."""
         kept = ("name", "namespace", "labels")
         metadata = {key: value for key, value in saved["metadata"].items() if key in kept}
-        annotations = metadata["annotations"] = dict(saved["metadata"].get("annotations", {}))
+        annotations = metadata["annotations"] = dict(annotations_of(saved))
         body = {key: value for key, value in saved.items() if key != "status"}
         if _is_deployment(saved):
             annotations |= dict.fromkeys((RESTORING_ANNOTATION, RESTORED_ANNOTATION), backup.name)
@@ -332,7 +333,7 @@ def _is_approval(body: Object) -> bool:
 
 
 def _read_origin(body: Object) -> str:
-    return str(body["metadata"].get("annotations", {}).get(RESTORED_ANNOTATION, ""))
+    return str(annotations_of(body).get(RESTORED_ANNOTATION, ""))
 
 
 def _read_objects(cluster: KubernetesClient, namespaces: Sequence[str]) -> Iterator[Plain]:

@@ -8,7 +8,7 @@ from typing import Final
 
 from sluice_core.api.v1alpha1 import ModelDeployment
 from sluice_kube.errors import ExternalError
-from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_kube.resources import MODEL_DEPLOYMENT, labels_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.home import Home
 from sluice_operator.rollout.replay import ReplayedDecision
@@ -28,7 +28,7 @@ class ClusterSite:
     def apply(self, wanted: ModelDeployment) -> None:
         """Apply a deployment, labelled as the demo's."""
         body = wanted.to_dict()
-        labels = body["metadata"].get("labels", {}) | {DEMO_LABEL: "true"}
+        labels = labels_of(body) | {DEMO_LABEL: "true"}
         metadata = body["metadata"] | {"namespace": self.rollouts.namespace, "labels": labels}
         self.rollouts.cluster.apply(MODEL_DEPLOYMENT, body | {"metadata": metadata})
 
@@ -50,7 +50,7 @@ class ClusterSite:
         found = api.get(MODEL_DEPLOYMENT, namespace, name)
         if found is None:
             return
-        if DEMO_LABEL not in found["metadata"].get("labels", {}):
+        if DEMO_LABEL not in labels_of(found):
             raise ExternalError(
                 f"ModelDeployment {namespace}/{name} was not created by the demo, which would"
                 " replace it",

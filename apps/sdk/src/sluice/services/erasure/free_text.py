@@ -33,6 +33,7 @@ from sluice_kube.resources import (
     Object,
     name_of,
     namespace_of,
+    status_of,
 )
 from sluice_ledger.audit import AuditEntry, AuditQuery, list_entries
 from sluice_ledger.audit.records import PERMANENT_KINDS
@@ -242,7 +243,7 @@ def _drop_skew_examples(erasure: Erasure, api: KubernetesApi, kind: Kind, body: 
 
 def _unpack(body: Object) -> list[Any]:
     """Return an object, and the texts that it stores in encoded form."""
-    status, parts = body.get("status") or {}, list[Any]([body])
+    status, parts = status_of(body), list[Any]([body])
     with suppress(JournalError):  # the rest of a damaged journal cannot be decoded at all
         parts += (one.decode(errors="replace") for one in decompress(status.get("journal", "")))
     if signed := status.get("statement") or (body.get("spec") or {}).get("content"):

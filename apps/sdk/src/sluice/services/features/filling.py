@@ -26,7 +26,7 @@ from sluice_core.governance.settings import read_serving_spec
 from sluice_features.errors import FeatureError
 from sluice_features.online import OnlineStore, ViewStatus
 from sluice_features.online.writer import check_source, read_clock
-from sluice_kube.resources import Object, name_of
+from sluice_kube.resources import Object, name_of, status_of
 from sluice_ledger.audit import AuditKind, derive_event_id
 from sluice_operator.local_mode.home import Home
 
@@ -238,7 +238,7 @@ def _review_fill(
 
 
 def _require_approval(body: Object, view: OnlineView, current: str) -> None:
-    governance = (body.get("status") or {}).get("governance") or {}
+    governance = status_of(body).get("governance") or {}
     names = (one["name"] for one in governance.get("requirements", ()))
     if not needs_approvals(names):
         return

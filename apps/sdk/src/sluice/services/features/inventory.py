@@ -19,7 +19,7 @@ from sluice_components.workspace import find_project_folder
 from sluice_core.api.server import get_model_uri, is_server_uri
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.errors import DamagedError
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, status_of
 from sluice_package.digest import MANIFEST
 from sluice_package.layout import VIEWS
 from sluice_package.manifest import read_manifest
@@ -157,7 +157,7 @@ def _add_deployment(
 ) -> None:
     if isinstance(body, DamagedError):
         raise body
-    status = parse_object(ModelDeploymentStatus, body.get("status") or {})
+    status = parse_object(ModelDeploymentStatus, status_of(body))
     pins = status.registry.pinned if status.registry else ()
     pinned = {one.name: one.uri or one.source for one in pins}
     roles = {

@@ -3,7 +3,7 @@
 from collections.abc import Container, Iterator
 
 from sluice_core.api.server import BASE_PATH
-from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, Object, name_of, status_of
 from sluice_operator.local_mode.home import Home
 
 from sluice.services.installation.home import find_endpoint
@@ -12,7 +12,7 @@ from sluice.services.installation.target import Target
 
 def find_base_url(target: Target, body: Object) -> str:
     """Return the URL, or "" for a package. It is a path if the gateway's address is unknown."""
-    stable = (body.get("status") or {}).get("stable")
+    stable = status_of(body).get("stable")
     model = stable.get("server", {}) if stable else body.get("spec", {}).get("model", {})
     if not ("url" in model or "image" in model):
         return ""

@@ -7,7 +7,7 @@ from typing import TypeVar
 from pydantic import BaseModel, ValidationError
 from sluice_base.text import join_names
 from sluice_core.errors import DamagedError
-from sluice_kube.resources import Kind, Object, name_of
+from sluice_kube.resources import Kind, Object, labels_of, name_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.kube.server_side_apply import matches_selector
@@ -49,7 +49,7 @@ def list_objects(
     for _, name in place.cluster.keys(kind, place.namespace):
         try:
             body = place.cluster.get(kind, place.namespace, name)
-            if body and matches_selector(body["metadata"].get("labels", {}), selector):
+            if body and matches_selector(labels_of(body), selector):
                 found[name] = body
         except DamagedError as error:
             found[name] = error

@@ -13,7 +13,7 @@ from sluice_core.api.trainingrun import TrainingRunSpec, TrainingState
 from sluice_core.errors import SpecError
 from sluice_kube.errors import AlreadyExistsError, UnavailableError
 from sluice_kube.interface import KubernetesApi
-from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, TRAINING_RUN, Object, namespace_of, status_of
 from sluice_monitor.retraining.runs import Run, create_run, list_runs
 
 from sluice.services.installation.access import Right
@@ -124,7 +124,7 @@ def _create_once(
 
 
 def _format_seen(deployment: Object, runs: Iterable[Run]) -> str:
-    stable = ((deployment.get("status") or {}).get("stable") or {}).get("name", "")
+    stable = (status_of(deployment).get("stable") or {}).get("name", "")
     return f"{deployment['metadata']['uid']}/{stable}/{max(map(_read_number, runs), default=0)}"
 
 

@@ -12,7 +12,13 @@ from sluice_core.api.serving import INPUTS_RECORDED
 from sluice_core.errors import DamagedError, SpecError
 from sluice_core.governance.settings import read_serving_spec
 from sluice_kube.errors import UnavailableError
-from sluice_kube.resources import MODEL_DEPLOYMENT, MODEL_MONITOR, Object
+from sluice_kube.resources import (
+    MODEL_DEPLOYMENT,
+    MODEL_MONITOR,
+    Object,
+    list_conditions,
+    status_of,
+)
 from sluice_monitor.finding import NO_PREDICTIONS, NO_SAMPLE
 from sluice_operator.controller.rollouts import Rollouts
 
@@ -124,7 +130,7 @@ def _read_view(target: Target, place: Rollouts, name: str, now: datetime) -> Mon
             params={"deployment": name},
         )
     monitor = place.cluster.get(MODEL_MONITOR, place.namespace, name)
-    conditions = (deployment.get("status") or {}).get("conditions") or ()
+    conditions = list_conditions(deployment)
     recording = "".join(one["message"] for one in conditions if one["type"] == INPUTS_RECORDED)
     return replace(_build_view(target, name, deployment, monitor, now), recording=recording)
 
@@ -215,4 +221,4 @@ def _is_enabled(deployment: Object) -> bool:
 
 
 def _find_stable(deployment: Object) -> str:
-    return str(((deployment.get("status") or {}).get("stable") or {}).get("name", ""))
+    return str((status_of(deployment).get("stable") or {}).get("name", ""))

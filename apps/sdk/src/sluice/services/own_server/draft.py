@@ -19,7 +19,7 @@ from sluice_components.objective import require_fit
 from sluice_components.project.target import StatedObjective
 from sluice_core.api import server as api
 from sluice_core.errors import SpecError
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, status_of
 from sluice_package.extraction import (
     Expression,
     count_rows,
@@ -341,7 +341,7 @@ def redraft_model(target: Target, name: str, given: Server, body: Object) -> Obj
         model = {**current, **drafted, "request": request}
         model = move_model(model, place, drafted["version"], "url")
     # Until there is a stable revision, the earlier version must stay the first model.
-    stable = ((body.get("status") or {}).get("stable") or {}).get("server") or {}
+    stable = (status_of(body).get("stable") or {}).get("server") or {}
     is_alike = ("image" if given.image else "url") in stable
     baseline = build_baseline(stable) if is_alike else current.get("baseline")
     is_correction = not stable and model["version"] == (baseline or current)["version"]

@@ -8,7 +8,7 @@ from sluice_core.api.metric import LABEL_METRICS
 from sluice_core.api.v1alpha1 import Gate, Metric, Spec
 from sluice_judge.gates import build_hypotheses, can_tally
 from sluice_judge.pairs.review_update import estimate_review_labels
-from sluice_kube.resources import Object
+from sluice_kube.resources import Object, status_of
 from sluice_operator.rollout.batches import needs_requests
 from sluice_operator.rollout.concerns import needs_proof
 from sluice_operator.simulation.labels_needed import DISAGREEMENTS
@@ -39,7 +39,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         has_own_steps=not plan["filled"],
         has_backtest_step=spec.strategy.backtest is not None,
         backtest={},
-        recorded=(applied.get("status") or {}).get("recordedLabels", 0),
+        recorded=status_of(applied).get("recordedLabels", 0),
         has_inputs=spec.recording is not None,
         review=_describe_review(gates) if all(one["awaitedIn"] for one in planned) else "",
         has_package=spec.model.server is None,

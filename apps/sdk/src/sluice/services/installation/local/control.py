@@ -16,7 +16,7 @@ from sluice_base.processes import Child
 from sluice_core.errors import SpecError
 from sluice_core.local.process import Process, watch_exit
 from sluice_kube.errors import ExternalError
-from sluice_kube.resources import MODEL_DEPLOYMENT, name_of
+from sluice_kube.resources import MODEL_DEPLOYMENT, list_conditions, name_of
 from sluice_operator.backend.local.free_ports import LOOPBACK, PortPool, is_free
 from sluice_operator.backend.local.supervisor import (
     is_gateway_running,
@@ -81,7 +81,7 @@ def start(
             " front of it"
         )
     for body in home.objects.list(MODEL_DEPLOYMENT):
-        for one in (body.get("status") or {}).get("conditions", ()):
+        for one in list_conditions(body):
             if (one["type"], one["status"]) == (ACCESS_ENFORCED, "False"):
                 warn(f"{name_of(body)}: " + parse_stored(one["message"]))
     return endpoint

@@ -7,7 +7,7 @@ from sluice_base.text import Text, get_text
 from sluice_core.api.server import is_server_uri
 from sluice_core.errors import ModelNotFoundError
 from sluice_core.types import Revision, parse_pins
-from sluice_kube.resources import MODEL_DEPLOYMENT
+from sluice_kube.resources import MODEL_DEPLOYMENT, status_of
 from sluice_operator.local_mode.home import Home
 from sluice_package.manifest import read_manifest
 
@@ -19,7 +19,7 @@ def warn_if_unavailable(home: Home, workspace: Path) -> None:
     """Name each stable model that cannot start, because its package is missing or replaced."""
     resolve = build_resolver(tracking_uri(workspace))
     for body in home.objects.list(MODEL_DEPLOYMENT):
-        stable = (body.get("status") or {}).get("stable")
+        stable = status_of(body).get("stable")
         if not stable or is_server_uri(stable["uri"]):
             continue
         revision = Revision(name=stable["name"], uri=stable["uri"], digest=stable.get("digest", ""))
