@@ -16,7 +16,11 @@ from sluice_core.types import Action, Observation
 from sluice_operator.rollout.gates import WAIVED
 from sluice_operator.rollout.hold_keys import build_steps_key, is_of_other_attempt, is_of_other_step
 from sluice_operator.rollout.holds import list_holds
-from sluice_operator.rollout.rules.actions import ENDS_STEP, build_ignored_event, format_cause
+from sluice_operator.rollout.rules.actions import (
+    ENDS_STEP,
+    format_cause,
+    ignore_action,
+)
 from sluice_operator.rollout.rules.attempts import supersede_candidate
 from sluice_operator.rollout.rules.clearance import require_clearance
 from sluice_operator.rollout.rules.compatibility import pause_for_new_inputs
@@ -248,4 +252,4 @@ def _explain_refusal(action: Action, broken: tuple[Hold, ...]) -> Message:
 
 
 def _ignore(status: Status, seen: Observation, action: Action, why: str) -> RuleResult:
-    return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    return ignore_action(status, action, seen, why)

@@ -24,6 +24,7 @@ from typing import TypeVar
 
 from pydantic import TypeAdapter
 from pydantic_core import to_json
+from sluice_base.files import sync_path
 
 from sluice_ledger.blocks import PredictionBlock, count_rows, expand_blocks
 from sluice_ledger.errors import SpoolError
@@ -78,7 +79,7 @@ def create_segment(
         path = folder / f"{clock():020d}-{os.getpid()}{kind}{_WRITING}"
         segment = _try_create(path)
         if segment is not None:
-            _sync_folder(folder)
+            sync_path(folder)
             return segment
 
 
@@ -142,15 +143,6 @@ def _write_all(descriptor: int, content: bytes) -> None:
     view = memoryview(content)
     while view:
         view = view[os.write(descriptor, view) :]
-
-
-def _sync_folder(folder: Path) -> None:
-    """Sync the folder, because a crash loses a file whose directory entry is not on disk."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def to_json_line(prediction: Prediction) -> bytes:

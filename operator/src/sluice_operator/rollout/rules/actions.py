@@ -76,9 +76,7 @@ def execute_action(
     action = next((action for action in waiting if _is_rollback(status, action)), waiting[0])
     late = waiting[: waiting.index(action)]
     status = replace(status, last_action=action.id)
-    ignored = RuleResult(
-        status=status, events=(build_ignored_event(action, seen, _format_mismatch(status)),)
-    )
+    ignored = ignore_action(status, action, seen, _format_mismatch(status))
     handle = _ignore_other_step if _is_for_other_step(status, action) else handlers[action.verb]
     is_held = status.interruption is not None and action.verb in ENDS_STEP - {ActionVerb.RESUME}
     result = (None if is_held else handle(spec, status, action, seen)) or ignored
@@ -88,7 +86,7 @@ def execute_action(
             f" `sluice approvals {status.deployment}`"
         )
         why = Message("TradeOffUnapproved", text)
-        result = RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        result = ignore_action(status, action, seen, why)
     skipped = tuple(build_ignored_event(one, seen, format_superseded(action)) for one in late)
     return replace(result, events=(*skipped, *result.events))
 
@@ -101,7 +99,7 @@ def _is_for_other_step(status: Status, action: Action) -> bool:
 def _ignore_other_step(spec: Spec, status: Status, action: Action, seen: Observation) -> RuleResult:
     text = f"was requested for step {action.step}, but the rollout is at step {status.step + 1}"
     why = Message("ActionForOtherStep", text, requested=action.step, step=status.step + 1)
-    return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+    return ignore_action(status, action, seen, why)
 
 
 def _is_rollback(status: Status, action: Action) -> bool:
@@ -112,6 +110,11 @@ def _is_rollback(status: Status, action: Action) -> bool:
             return status.phase is Phase.BAKING and _targets_stable(status, action)
         case _:
             return False
+
+
+def ignore_action(status: Status, action: Action, seen: Observation, why: str) -> RuleResult:
+    """Keep the status, and report why an action had no effect."""
+    return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
 
 
 def build_ignored_event(action: Action, seen: Observation, why: str) -> Event:
@@ -188,7 +191,7 @@ def _resume(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
     if status.pause_reason in CONCERN_PAUSES and concerns:
         text = f"is not possible: run `sluice rollout accept {status.deployment}`, or abort"
         why = Message("AcceptanceRequired", text)
-        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        return ignore_action(status, action, seen, why)
     if status.has_failed_over and seen.rules >= PROOF_RULES and find_harmful_gate(spec, status):
         return None  # it would get its weight back despite the harm, so only an abort is possible
     return resume_rollout(end_interruption(spec, status), seen, format_cause(action))
@@ -199,7 +202,7 @@ def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
     if is_open and _targets_stable(status, action):
         if seen.rules >= PROOF_RULES and not action.names(OVERTURNED):
             why = Message("FindingNotNamed", f"does not list {OVERTURNED} in spec.holds")
-            return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+            return ignore_action(status, action, seen, why)
         concerns, found = find_contradictions(spec, status)
         after = accept_finding(status, concerns, seen.rules)
         if seen.rules >= PROOF_RULES:  # an undo that has failed has left stable rejected
@@ -212,7 +215,7 @@ def _accept(spec: Spec, status: Status, action: Action, seen: Observation) -> Ru
         after, found = accept_concerns(status, concerns), describe_findings(status, concerns)
     else:
         why = Message("NothingToAccept", "is not possible: no gate reports a trade-off")
-        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        return ignore_action(status, action, seen, why)
     cause = format_cause(action)
     message = Message("Accepted", f"{cause}; {found}", gates=tuple(concerns), detail=cause)
     return with_event(after, seen.now, "Accepted", message)
@@ -273,7 +276,7 @@ def _end_preview(spec: Spec, status: Status, action: Action, seen: Observation) 
     """Store the action. `run_preview` executes it once testers cannot affect any gate."""
     if seen.clearance is not None and not seen.clearance.signed_off:
         why = Message("SignOffRequired", "is not possible: the policy requires a tester's sign-off")
-        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        return ignore_action(status, action, seen, why)
     is_full = action.verb is ActionVerb.PROMOTE_FULL
     verb = action.verb if is_full else ActionVerb.SKIP_STEP
     preview = replace(status.preview or Preview.skip(seen.now), action=verb)
@@ -327,10 +330,10 @@ def _undo(spec: Spec, status: Status, action: Action, seen: Observation) -> Rule
             "is not possible in log-only mode; name the version that serves in spec.model.baseline"
         )
         why = Message("NothingToUndo", text)
-        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        return ignore_action(status, action, seen, why)
     if obstacle := find_undo_obstacle(status, seen):
         why = Message("NothingToUndo", obstacle)
-        return RuleResult(status=status, events=(build_ignored_event(action, seen, why),))
+        return ignore_action(status, action, seen, why)
     if status.phase is Phase.BAKING:
         return undo_promotion(status, seen.now, format_cause(action))
     is_possible = status.phase in IDLE_PHASES and find_previous_stable(status)

@@ -1,9 +1,10 @@
 """The archive in a directory."""
 
-import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+from sluice_base.files import sync_path
 
 _PARTIAL: Final = ".partial"
 """Spark skips hidden files. One name is enough, because only one process writes at a time."""
@@ -38,14 +39,14 @@ class Directory:
         partial = target if target.parent == self._root else self._root / _PARTIAL
         try:
             partial.write_bytes(content)
-            _sync(partial)
+            sync_path(partial)
             target.parent.mkdir(exist_ok=True)
             partial.replace(target)
         except OSError:
             partial.unlink(missing_ok=True)
             raise
-        _sync(target.parent)
-        _sync(self._root)
+        sync_path(target.parent)
+        sync_path(self._root)
 
     def delete(self, name: str) -> None:
         """Delete a file if it exists, and the folder of its day if that is then empty."""
@@ -53,11 +54,3 @@ class Directory:
         if file.parent != self._root:
             with suppress(OSError):
                 file.parent.rmdir()
-
-
-def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

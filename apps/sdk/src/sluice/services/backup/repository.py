@@ -1,6 +1,5 @@
 """Backup repositories: a folder or a prefix in a bucket, with one folder per backup."""
 
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -14,6 +13,8 @@ from sluice.services.backup.errors import BackupError, MissingError
 
 if TYPE_CHECKING:
     from sluice.services.backup.s3 import Bucket
+from sluice_base.files import sync_path
+
 from sluice.services.backup.streams import Readable, Writable
 
 MANIFEST: Final = "manifest.json"
@@ -77,8 +78,8 @@ class FolderRepository:
         folder.mkdir(mode=0o750, parents=True, exist_ok=True)
         with replace_atomically(folder / file) as fresh, fresh.open("wb") as target:
             yield target
-        _sync(folder)
-        _sync(self.root)
+        sync_path(folder)
+        sync_path(self.root)
 
     def delete(self, backup: str) -> bool:
         """See `Repository`."""
@@ -140,11 +141,3 @@ def open_repository(location: str) -> Repository:
 
     prefix = prefix.strip("/")
     return BucketRepository(Bucket(bucket, VARIABLES), prefix and f"{prefix}/")
-
-
-def _sync(folder: Path) -> None:
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
