@@ -9,7 +9,6 @@ from dataclasses import asdict, replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
-from sluice.services.rollouts.view import list_notes
 from sluice_core.api.backends import name_server
 from sluice_core.api.server import Server
 from sluice_core.local.process import Process
@@ -24,6 +23,7 @@ from sluice_operator.kube.rbac import POD_TEMPLATE
 from support.charts.helm import WITHOUT_SELDON, HelmError, containers, named, profile, rendered
 from support.eventually import eventually
 from support.kube.workloads import WorkloadWorld
+from support.rollout.screens import show_rollout
 from support.seldon.world import BEGINNING, NAMESPACE, ONE, TWO, only
 
 URL = {"url": "http://new.shop"}
@@ -124,8 +124,10 @@ def test_a_removed_entry_fails_the_candidate_and_is_reported_for_stable(world):
     allow_hosts(world, "")
     assert (set(world.observe().failed), world.observe().ready) == ({TWO.name}, {ONE.name})
     assert world.run(replace(ALONE, epoch=3)).routes == only(ONE.name)
-    condition = asdict(world.engine().build_condition("churn", ALONE))
-    assert list_notes({"conditions": [condition]}) == [("not allowed", condition)]
+    found = world.engine().build_condition("churn", ALONE)
+    status = {"phase": "Healthy", "conditions": [asdict(found) | {"status": str(found.status)}]}
+    shown = show_rollout({"metadata": {"name": "churn"}, "spec": {}, "status": status})
+    assert f"not allowed: {found.message}" in " ".join(shown.split())
     allow_hosts(world, "old.shop")
     assert world.engine().build_condition("churn", ALONE).status
 

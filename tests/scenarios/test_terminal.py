@@ -33,10 +33,10 @@ def test_every_state_fits_and_has_no_statistics(path: Path) -> None:
         assert summary.action or summary.state in {"Healthy", "Terminating"}
         if summary.action and "promote" in summary.action.words:
             assert "approv" in summary.outcome[0]
-            assert state.view["step"]
+            assert state.step
         assert not STATISTICS.search("\n".join(list_progress(summary)))
         for width in (40, 100):
-            text = render_summary(Target(namespace="shop"), state.view, summary, width).plain
+            text = render_summary(Target(namespace="shop"), state, summary, width).plain
             assert max(map(len, text.splitlines())) <= width, text
             assert not STATISTICS.search(text), text
         for gate in (one for one in summary.gates if one.label != "No data"):

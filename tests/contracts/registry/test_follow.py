@@ -5,9 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 from sluice.services.installation.registry import WorkspaceRegistry
-from sluice.services.rollouts.status import Snapshot
-from sluice.services.rollouts.view import build_view
-from sluice_cli.rollouts import PROMOTED, UNDECIDED, exit_code
+from sluice_cli.rollouts import PROMOTED, UNDECIDED
 from sluice_core.api.trainingrun import TrainingRunSpec
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
@@ -22,6 +20,7 @@ from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, uri
 from support.messages import assert_message
 from support.models.mlflow_app import digest_of
 from support.monitor.retraining_world import ScriptedLauncher
+from support.rollout.screens import read_exit_code
 
 CHALLENGER, CHAMPION = "models:/churn@challenger", "models:/churn@champion"
 BAKE = {"rollback": {"bake": "1h"}}
@@ -66,7 +65,7 @@ def conditions(laptop):
 
 def watch_result(laptop):
     body = laptop.home.rollouts.find(NAME)
-    return exit_code(Snapshot(body=body, view=build_view(body)))
+    return read_exit_code(body)
 
 
 @both

@@ -2,13 +2,13 @@
 
 from dataclasses import replace
 
-from sluice.services.rollouts.view import build_view
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.types import ModelComparison
 from sluice_operator.local_mode.controller import Controller
 
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.operator.segments import paired_window
+from support.rollout.screens import read_view
 
 GATE = {"name": "quality", "metric": "Accuracy", "comparison": "Paired", "margin": "0.02"}
 WITH_GROUP = ModelComparison(task="Classification", segments=("group",))
@@ -52,7 +52,7 @@ class SegmentedLaptop(SimulatedLaptop):
 
     @property
     def view(self):
-        return build_view(self.home.rollouts.find(NAME))
+        return read_view(self.home.rollouts.find(NAME))
 
     @property
     def quality(self):

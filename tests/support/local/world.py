@@ -14,6 +14,7 @@ import httpx
 import yaml
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
+from sluice.services.rollouts.view import build_view
 from sluice_core.api.load import parse
 from sluice_core.local.process import read_pid_file
 from sluice_operator.backend.local.free_ports import PortPool
@@ -119,7 +120,8 @@ class Laptop:
 
     def view(self, name: str = NAME) -> dict[str, Any]:
         """What `sluice rollout get -o json` prints, without the second that a process takes."""
-        return read_snapshot(Target(home=self.home.root), self.home.rollouts, name).view
+        target = Target(home=self.home.root)
+        return build_view(target, read_snapshot(target, self.home.rollouts, name))
 
     def until(
         self,

@@ -65,7 +65,7 @@ def test_the_first_plot_shows_the_segment_that_crossed_its_threshold():
     )
     record.series.add_point("quality", 1.0, GatePoint.from_state(record.states["quality"]))
     first, _ = build_tiles(record, list(list_final_gates(record)))
-    assert first.status["name"] == "quality"
+    assert first.status.name == "quality"
     chart = first.more_charts[-1]
     harm, _, segment = (line.points[-1][1] for line in chart.lines)
     needed, _, segment_needed = (level.at for level in chart.levels)

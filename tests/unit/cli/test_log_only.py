@@ -5,11 +5,8 @@ import re
 
 import pytest
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.holds import read_wait
-from sluice.services.rollouts.log_only import describe_logs
-from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
-from sluice.services.rollouts.view import build_view
 from sluice_core.api.load import parse
 from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
@@ -45,13 +42,12 @@ def test_the_summary_leaves_the_cause_of_a_rejection_to_the_gates(tmp_path):
     with open_site(tmp_path / ".sluice") as site:
         site.apply()
         status = site.shadow(0.2)
-        view = build_view(body := site.home.rollouts.find("fraud"))
+        body = site.home.rollouts.find("fraud")
 
-    title, cause, logs = describe_logs(view, read_wait(status), status["code"])[1]
+    title, logs = summarize_rollout(Snapshot(body=body)).outcome
 
     assert title.endswith("2 is not recommended.")
-    assert cause == f"{status['history'][-1]['cause']}."
-    assert summarize_rollout(Snapshot(body=body, view=view)).outcome == [title, logs]
+    assert status["history"][-1]["cause"] not in logs
 
 
 def test_a_hold_leads_the_status_of_an_evaluation(tmp_path):
@@ -66,7 +62,7 @@ def test_a_hold_leads_the_status_of_an_evaluation(tmp_path):
         "candidate": body["status"]["history"][-1]["revision"],
         "holds": [hold | {"message": "Pause by ann"}],
     }
-    summary = summarize_rollout(Snapshot(body=body, view=build_view(body)))
+    summary = summarize_rollout(Snapshot(body=body))
     assert summary.outcome[0].endswith("2 was paused by a user.")
     assert summary.action.words == ("rollout", "resume", "fraud")
 

@@ -5,24 +5,21 @@ from datetime import UTC, datetime, timedelta
 from io import StringIO
 
 import pytest
-from rich.console import Console
+from sluice import SluiceError
 from sluice.services.installation.target import Target
 from sluice.services.messages.wrapping import wrap_command
 from sluice.services.overview.attention import Inspection
-from sluice.services.rollouts.countdown import Countdown
-from sluice.services.rollouts.gate_line import describe_gate
-from sluice.services.rollouts.holds import read_wait
 from sluice.services.rollouts.progress_log import ProgressLog
-from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
-from sluice.services.rollouts.view import build_view
 from sluice_cli import output, rollouts
-from sluice_cli.rollout_view import render_rollout, render_summary
+from sluice_cli.rollout_view import render_summary
 from sluice_core.phase import Phase
 from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.local.simulated import FAILING, NAME, SimulatedLaptop
 from support.monitor.objects import write_incident
+from support.rollout.screens import describe_gate, read_status, show_rollout
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -43,8 +40,8 @@ def run(laptop, *words):
 
 
 def render(body, width=100, height=0):
-    state = Snapshot(body=body, view=build_view(body))
-    return render_summary(Target(), state.view, summarize_rollout(state), width, height).plain
+    state = Snapshot(body=body)
+    return render_summary(Target(), state, summarize_rollout(state), width, height).plain
 
 
 def set_condition(body, kind, status, reason, message):
@@ -69,9 +66,10 @@ def test_a_waiting_gate_shows_what_is_missing_apart_from_the_timeout(wait, text)
     gate["wait"] = {"minSamples": 100, "timeoutSeconds": 1800} | wait
     step = {"since": (NOW - timedelta(seconds=81)).isoformat()}
     status = {"phase": "Progressing", "code": "WaitingForGates", "step": step, "gates": [gate]}
-    status |= {"candidate": {"name": "b"}, "message": ""}
+    status |= {"candidate": {"name": "b"}, "observedGeneration": 1}
     assert text in describe_gate(gate, status, NOW).text
-    assert "times out in 29 min" in Countdown(read_wait(status), NOW).describe_timeout()
+    state = Snapshot(body={"metadata": {"generation": 1}, "status": status}, now=NOW)
+    assert "times out in 29 min" in state.countdown.describe_timeout()
 
 
 @pytest.mark.parametrize(("seconds", "has_remedy"), [(5, False), (60, True)])
@@ -113,10 +111,7 @@ def test_a_rollback_has_a_plain_cause_and_statistics_only_on_request(laptop):
 def test_the_full_view_does_not_call_an_awaited_gate_safe(body):
     body["status"]["gates"][0] |= {"verdict": "Safe", "message": "needs more"}
     body["status"]["holds"][0] |= {"kind": "Analysis", "subjects": ["errors"]}
-    screen = Console(width=200)
-    with screen.capture() as shown:
-        screen.print(render_rollout(build_view(body)))
-    assert "Waiting  needs more" in shown.get()
+    assert "Waiting  needs more" in show_rollout(body, "--verbose")
 
 
 def test_a_revert_hides_the_gates_of_the_old_candidate(laptop):
@@ -141,6 +136,23 @@ def test_an_incident_whose_alarms_have_ended_marks_no_harm(laptop, words):
     shown = run(laptop, *words)
     assert not any(one in shown for one in ("(!)", "54%", "affected", "needs attention"))
     assert ("churn-1 have ended" in shown) is (words[0] == "get")
+
+
+def test_the_status_of_an_earlier_spec_is_pending_in_the_terminal_as_in_python(laptop):
+    body = laptop.home.rollouts.find(NAME)
+    body["metadata"]["generation"] += 1
+    assert (
+        show_rollout(body).splitlines()[0]
+        == f"churn: {read_status(body).phase}"
+        == "churn: Pending"
+    )
+
+
+def test_a_damaged_status_is_reported_with_its_field(laptop):
+    body = laptop.home.rollouts.find(NAME)
+    body["status"]["conditions"] = None
+    with pytest.raises(SluiceError, match=r"status of default/churn \(conditions: "):
+        read_status(body)
 
 
 def test_an_alarm_precedes_the_rollout(body):
@@ -196,7 +208,7 @@ def test_trouble_behind_a_healthy_deployment_is_shown_and_needs_a_person(laptop,
     body, is_shown = laptop.home.rollouts.find(NAME), status == "False"
     set_condition(body, kind, status, "Failed" if is_shown else "SameIdentity", "the cause")
     assert ("the cause" in render(body)) == is_shown
-    findings = Inspection(body).list_findings(is_running=True)
+    findings = Inspection(Snapshot(body=body)).list_findings()
     assert [one.detail for one in findings] == ["the cause"] * is_shown
 
 
@@ -254,8 +266,7 @@ def test_a_terminal_is_used_up_to_100_columns(laptop, monkeypatch, width):
 def test_a_log_repeats_a_waiting_gate_at_growing_intervals(body):
     log, logged = ProgressLog(), []
     for second in range(0, 130, 5):
-        view = build_view(body) | {"at": (NOW + timedelta(seconds=second)).isoformat()}
-        state = Snapshot(body=body, view=view)
+        state = Snapshot(body=body, now=NOW + timedelta(seconds=second))
         logged += [second] if log.select_lines(state, summarize_rollout(state)) else []
     assert logged == [0, 15, 30, 60, 120]
 
@@ -300,9 +311,8 @@ def test_a_gate_without_mature_requests_shows_when_they_count(body, metric, wait
 
 def test_a_batch_is_not_recommended_for_the_users_own_server(body):
     wait_for_labels(body, {})
-    view = build_view(body) | {"baseUrl": "http://127.0.0.1:9000/v2/models/churn/server"}
-    action = summarize_rollout(Snapshot(body=body, view=view)).action
-    assert action.text == "send requests, and submit their labels"
+    body["status"]["stable"]["server"] = {"url": "http://127.0.0.1:9000"}
+    assert "Next: send requests, and submit their labels:" in show_rollout(body)
 
 
 def test_the_advice_of_a_backtest_is_shown_only_while_labels_are_needed(body):

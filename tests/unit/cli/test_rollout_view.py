@@ -3,13 +3,11 @@
 from datetime import timedelta
 
 import pytest
-from rich.console import Console
-from sluice.services.rollouts.view import build_view
-from sluice_cli.rollout_view import render_rollout
 from sluice_core.phase import Phase
 from sluice_operator.simulation.behaviour import Behaviour
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, uri
 from support.messages import assert_message
+from support.rollout.screens import read_view, show_rollout
 
 KEYS = (
     *("name", "at", "phase", "message", "attempt", "stable", "candidate", "previous", "models"),
@@ -26,7 +24,7 @@ def laptop(tmp_path):
 
 
 def shown(laptop):
-    return build_view(laptop.home.rollouts.find(NAME))
+    return read_view(laptop.home.rollouts.find(NAME))
 
 
 def test_a_canary_is_shown_with_all_existing_json_keys(laptop):
@@ -66,18 +64,17 @@ def test_a_scorer_waits_for_a_stable_revision_only_if_there_is_none(
     status["conditions"].append(condition)
     status["stream"] = {"workers": [{"name": "scorer", "state": "Waiting", "code": code}]}
     status["stable"] = status["stable"] if has_stable else None
-    stream = build_view(body)["stream"]
+    stream = read_view(body)["stream"]
     assert (stream["lagging"], stream["workers"][0]["state"]) == (lagging, state)
 
 
 def test_a_worker_that_cannot_connect_has_no_known_lag(laptop):
     worker = {"name": "scorer", "state": "Waiting", "code": "KafkaAuthentication"}
-    workers = [worker | {"lagRecords": 0, "lagSeconds": 0.0}]
-    stream = {"lagging": True, "message": "waiting", "workers": workers}
-    console = Console(width=200)
-    with console.capture() as captured:
-        console.print(render_rollout(shown(laptop) | {"stream": stream}))
-    assert "scorer Waiting (KafkaAuthentication) ? ?" in " ".join(captured.get().split())
+    body = laptop.home.rollouts.find(NAME)
+    body["status"]["stream"] = {"workers": [worker | {"lagRecords": 0, "lagSeconds": 0.0}]}
+    body["status"]["conditions"].append({"type": "StreamLagging", "status": "True"})
+    text = " ".join(show_rollout(body, "--verbose").split())
+    assert "scorer Waiting (KafkaAuthentication) ? ?" in text
 
 
 def test_a_broken_model_is_degraded_and_its_failure_is_reported_first(laptop):
@@ -100,10 +97,6 @@ def test_a_router_that_cannot_be_read_is_reported(laptop):
 
 
 def test_gates_show_a_verdict_only_once_there_is_a_candidate(laptop):
-    console = Console(record=True, width=200)
-    console.print(render_rollout(shown(laptop)))
-    first = console.export_text()
-    assert "errors" in first
-    assert "Inconclusive" not in first
-    console.print(render_rollout(shown(laptop.wants("v2").until(Phase.PROGRESSING))))
-    assert "Inconclusive" in console.export_text()
+    assert "Inconclusive" not in show_rollout(laptop.home.rollouts.find(NAME), "--verbose")
+    laptop.wants("v2").until(Phase.PROGRESSING)
+    assert "Inconclusive" in show_rollout(laptop.home.rollouts.find(NAME), "--verbose")

@@ -8,6 +8,7 @@ from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
 from sluice.services.rollout_page.tiles import build_tiles
 from sluice_console.rendering import load_templates
+from sluice_core.api.status import GateStatus
 from sluice_core.api.v1alpha1 import Gate, Spec
 from sluice_core.types import Verdict
 from sluice_judge.evidence import Evidence
@@ -35,7 +36,7 @@ def test_harm_without_saved_evidence_is_not_claimed_for_all_segments(gate, endin
     stated = {"model": {"uri": "models:/churn/1"}, "strategy": strategy}
     spec = Spec.model_validate(stated | {"gates": [gate]})
     record = AttemptRecord(name="churn", number=2, spec=spec)
-    (tile,) = build_tiles(record, [{"name": gate["name"], "verdict": "Harm"}])
+    (tile,) = build_tiles(record, [GateStatus(name=gate["name"], verdict="Harm")])
     assert tile.sentence == f"The candidate {ending}"
 
 
@@ -56,7 +57,7 @@ def build_tile(gate, **shown):
     strategy = {"type": "Canary", "steps": [{"setWeight": 20}]}
     stated = {"model": {"uri": "models:/churn/1"}, "strategy": strategy, "gates": [gate]}
     record = AttemptRecord(name="churn", number=2, spec=Spec.model_validate(stated))
-    return build_tiles(record, [{"name": gate["name"], "samples": 900} | shown])[0]
+    return build_tiles(record, [GateStatus(**{"name": gate["name"], "samples": 900} | shown)])[0]
 
 
 @pytest.mark.parametrize(("verdict", "is_explained"), [("Safe", True), ("Harm", False)])

@@ -5,13 +5,11 @@ from pathlib import Path
 
 import pytest
 import sluice
-from sluice._rollout_results import build_status
 from sluice.services.installation.target import Target
 from sluice.services.overview.attention import Inspection
 from sluice.services.rollouts.actions import request_action
-from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
-from sluice.services.rollouts.view import build_view
 from sluice_cli.main import app
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
@@ -22,6 +20,7 @@ from support.console.rollouts import ADDRESS, ERRORS, find_links, reconcile_in_b
 from support.console.situations import wait_for_approval
 from support.local.paired import DETECTION, STEPS, build_pairs, start_shadow, use_pairs
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, revision_name
+from support.rollout.screens import read_status
 from typer.testing import CliRunner
 
 pytestmark = pytest.mark.slow
@@ -206,7 +205,7 @@ def test_the_statuses_of_earlier_and_later_operators_have_advice(waiting):
     def summarize(holds):
         body = waiting.home.rollouts.find(NAME)
         body = body | {"status": body["status"] | {"holds": holds}}
-        return summarize_rollout(Snapshot(body=body, view=build_view(body)))
+        return summarize_rollout(Snapshot(body=body))
 
     assert summarize([]).action.words == ("rollout", "promote", NAME)
     hold = {"key": "a", "kind": "Budget", "blocking": True, "message": "Spent", "remedy": "Pay"}
@@ -219,8 +218,8 @@ def test_the_headline_of_a_governed_model_follows_its_holds(tmp_path):
 
     def describe(holds):
         changed = body | {"status": body["status"] | {"holds": holds}}
-        (finding,) = Inspection(changed).list_findings(is_running=False)
-        summary = summarize_rollout(Snapshot(body=changed, view=build_view(changed)))
+        (finding,) = Inspection(Snapshot(body=changed, is_running=False)).list_findings()
+        summary = summarize_rollout(Snapshot(body=changed))
         return summary.outcome[0], finding.sentence
 
     holds = body["status"]["holds"]
@@ -233,11 +232,11 @@ def test_the_headline_of_a_governed_model_follows_its_holds(tmp_path):
 def test_python_describes_holds_without_the_stored_message(waiting):
     body = waiting.home.rollouts.find(NAME)
     body["status"]["message"] = "Run `sluice rollout abort churn`"
-    message = build_status(build_view(body)).message
+    message = read_status(body).message
     assert message.startswith("Step 2 (approval) waits for approval.")
     assert "`client.rollout('churn').promote()`" in message
     del body["status"]["holds"]
-    assert build_status(build_view(body)).message == "Run `client.rollout('churn').abort()`"
+    assert read_status(body).message == "Run `client.rollout('churn').abort()`"
 
 
 def test_the_page_leads_with_the_chart_of_a_finding(tmp_path, console):

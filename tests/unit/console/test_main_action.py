@@ -34,7 +34,7 @@ def enter(name, folder):
     ("name", "actions", "text"),
     [
         ("waiting", [], "until the promotion. No action is needed."),
-        ("stopped", ["Copy"], "To start it, run: sluice up"),
+        ("stopped", ["Copy"], "Start Sluice: sluice up"),
         ("approval", ["Approve"], "better on accuracy"),
         ("outage", ["Copy"], "controller.log"),
         ("scaling", [], "The model servers cannot scale up. the quota"),
@@ -70,8 +70,11 @@ def test_the_terminal_and_the_console_show_the_same_facts(tmp_path, name, facts)
     with enter(name, tmp_path) as (laptop, console):
         page = console.read(SITUATIONS[name].page)["content"]
         words = [*SITUATIONS[name].command.split(), "--home", str(laptop.home.root)]
-        terminal = " ".join(CliRunner().invoke(app, words).stdout.split())
+        output = CliRunner().invoke(app, words).stdout
+    terminal = " ".join(output.split())
     assert terminal.count("Next:") == 1
+    if SITUATIONS[name].page == ADDRESS:
+        assert output.splitlines()[1] in page  # the conclusion
     for fact in facts:
         assert fact in page
         assert fact in terminal
@@ -164,7 +167,7 @@ def test_every_screen_reports_a_failed_undo(tmp_path, name):
         assert "The undo to churn/1 failed, so churn/2 still serves all requests." in text
         assert "no environment" in text
     assert "The undo to churn/1 failed" in listing
-    assert "The rollback is complete" not in page["status"]
+    assert "Apply a fixed model" not in page["status"]
     assert page.main_actions == ["Repeat the undo"]
     assert f"sluice rollout undo {NAME} --force" in terminal
 

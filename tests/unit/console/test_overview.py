@@ -7,15 +7,13 @@ from copy import deepcopy
 import pytest
 from sluice.services.demo.run import reserve_folder
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.next_action import choose_action
-from sluice.services.rollouts.status import Snapshot
-from sluice.services.rollouts.view import build_view
 from sluice_console.screens.overview import FINDINGS_PER_PAGE, ROWS_PER_PAGE
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT
 from sluice_operator.local_mode.lock import hold_lock
 from support.cli.command_line import sluice
 from support.console.client import Html, open_console
 from support.console.fleet import build_incident, simulate_fleet, store_copy, store_fleet
+from support.rollout.screens import show_rollout
 
 
 @pytest.fixture(scope="module")
@@ -231,5 +229,4 @@ def test_failing_requests_lead_to_the_error_in_a_response(fleet, tmp_path):
     with serve(tmp_path, [body]) as (console, _):
         status = console.read("/deployments/default/demand")["status"]
     assert all(one in status for one in ("stale feature view", "sluice ask demand"))
-    action = choose_action(Snapshot(body=body, view=build_view(body)), (), ())
-    assert action.words == ("ask", "demand")
+    assert show_rollout(body).endswith("  sluice ask demand\n")

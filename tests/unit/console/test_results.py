@@ -88,7 +88,7 @@ def test_an_accepted_suspicion_names_the_labels_that_the_gate_still_needs(tmp_pa
     assert "only by flagging more rows: recall +36%" in suspicion
     assert "still held: Step 2 (analysis) waits for a verdict" in done["notice"]
     assert "358 of about 720 positive labels" in page["status"]
-    assert page["advice"].startswith("Submit more labels")
+    assert page["advice"].startswith("Send more requests, and submit their labels")
 
 
 @pytest.mark.slow

@@ -13,7 +13,6 @@ from sluice.services.installation.target import Target
 from sluice.services.rollout_page import series
 from sluice.services.rollout_page.page import build_attempt_page, read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import build_record, explain_moment
-from sluice.services.rollouts.status import read_snapshot
 from sluice_core.phase import Phase
 from sluice_core.types import ActionVerb
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN
@@ -25,6 +24,7 @@ from sluice_ui.formats import format_evidence, format_number
 from support.console.client import open_console
 from support.console.rollouts import ADDRESS, ERRORS, LATENCY, find_links, start
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name
+from support.rollout.screens import read_view
 
 WAIT = [{"setWeight": 20}, {"analysis": {"gates": ["errors"], "minDuration": "30m"}}]
 
@@ -75,7 +75,7 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
         laptop.until(Phase.FAILED)
         assert "<b>no model file</b>" in read()
         laptop.wants("1").until(Phase.INITIALIZING)
-        assert "churn/1, is starting" in read()
+        assert "churn/1 is starting as the first model" in read()
         laptop.until(Phase.HEALTHY)
         assert read().startswith("churn/1 serves all requests.")
         corrected = read_page(laptop).attempt.record
@@ -90,10 +90,13 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
         assert "50% mirrored" in console.read(ADDRESS)["revision-candidate"]
         laptop.ask(ActionVerb.PROMOTE, "2")
         laptop.until(Phase.BAKING)
-        assert read().startswith("churn/2 was promoted. churn/2 serves all requests.")
+        assert read().startswith(
+            "churn/2 was promoted, and its gates can still roll it back. churn/2 serves all"
+        )
         laptop.ask(ActionVerb.UNDO, "2")
         laptop.until(Phase.ROLLED_BACK)
-        assert read().startswith("churn/2 was rolled back after its promotion. churn/1 serves")
+        assert read().startswith("churn/2 was rolled back by a user. churn/1 serves")
+        assert "churn/2 had already been promoted" in read()
         assert read_page(laptop).attempt.steps[-1].state == "Stopped here"
         laptop.wants("1").until(Phase.HEALTHY)
         assert "Undo by jo" in read()
@@ -104,7 +107,7 @@ def test_the_headline_follows_a_deployment_through_its_phases(laptop, console):
 @pytest.mark.slow
 def test_numbers_equal_the_cli_and_survive_the_next_attempt(serving, console):
     start(serving, "2", FAILING, WAIT, [LATENCY, ERRORS]).until(Phase.ROLLED_BACK)
-    view = read_snapshot(Target(home=serving.home.root), serving.home.rollouts, NAME).view
+    view = read_view(serving.home.rollouts.find(NAME))
     page = console.read(ADDRESS)
     assert "Gate “errors” proved harm" in page["status"]
     assert page["gates"].startswith("Gates errors")
@@ -132,9 +135,10 @@ def test_a_stopped_installation_shows_the_last_rollback_and_its_own_start_comman
     start(laptop, "2", FAILING, WAIT, [ERRORS]).until(Phase.ROLLED_BACK)
     target = Target(home=laptop.home.root, workspace=Path("models"))
     page = read_rollout_page(target, NAME)
-    rollback, remedy = page.headline.details[0], target.format_command(*page.advice.words)
-    assert rollback.startswith("churn/2 was rolled back. Gate “errors” proved harm.")
-    assert remedy == f"sluice up --workspace models --home {target.home}"
+    rollback, _, cause = page.headline.details
+    assert rollback.startswith("Last status: churn/2 was rolled back, because")
+    assert cause.startswith("Gate “errors” proved harm.")
+    assert page.advice.command == f"sluice up --workspace models --home {target.home}"
     assert choose_installation(target).find_workspace() == Path("models")
 
 

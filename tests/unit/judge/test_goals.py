@@ -7,8 +7,7 @@ import numpy as np
 import pytest
 import sluice
 from sklearn import metrics
-from sluice.services.rollouts.gate_line import describe_gate
-from sluice.services.rollouts.holds import read_wait
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice_core.errors import SpecError
 from sluice_core.tally import ModelObjective
 from sluice_judge import policy
@@ -33,6 +32,7 @@ from support.rollout.pairs import (
     delay,
     shadow_policy,
 )
+from support.rollout.screens import describe_gate
 from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 
@@ -315,7 +315,7 @@ def test_weighted_gate_needs_a_user_until_a_backtest_is_safe(ledger):
     def read_status():
         last = rollout.passes[-1]
         view = StatusView(spec=last.spec, status=rollout.status, seen=last.seen)
-        return read_wait(view.to_dict({"metadata": {}}))
+        return Snapshot(body={"status": view.to_dict({"metadata": {}})}).wait
 
     rollout.begin(rows)
     rollout.advance(10)
@@ -325,7 +325,10 @@ def test_weighted_gate_needs_a_user_until_a_backtest_is_safe(ledger):
 
     assert before.lead.remedy.startswith("Run a backtest")
     assert (before.needs_user, before.is_stalled) == (True, False)
-    assert "backtest" in describe_gate(before.status["gates"][-1], before.status).remedy
+    assert (
+        "backtest"
+        in describe_gate(before.status.gates[-1].to_dict(), before.status.to_dict()).remedy
+    )
     assert before.describe() == "is waiting for weights or a backtest"
     assert "weighted" in after.lead.subjects  # live pairs must still match the backtest
     assert (after.needs_user, after.lead.remedy) == (False, "Wait for more requests or labels")

@@ -7,7 +7,7 @@ import sluice
 import yaml
 from sluice.services.policy.default_policy import QualityGate
 from sluice.services.policy.deployment_file import format_deployment
-from sluice.services.rollouts.routes import list_routes
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice_ledger.recorded_inputs import RecordingPolicy, RecordingStatus
 from sluice_operator.controller.recording import count_recorded_labels, describe_recording
 
@@ -70,7 +70,8 @@ def find_routes(changes, manifest=None):
         "traffic": {"mirrorPercent": 100},
         "gates": [REVIEWED],
     }
-    return list_routes((manifest or draft()) | {"status": status | changes}, NOW)
+    body = (manifest or draft()) | {"status": {"phase": "Shadowing"} | status | changes}
+    return Snapshot(body=body, now=NOW).routes
 
 
 @pytest.mark.parametrize(

@@ -29,6 +29,7 @@ from application_shapes import CREDENTIALS, JSON, SHAPES, UPLOAD, Guess, Shape
 from program import CommandError, Program
 from sluice.services.installation.target import Target
 from sluice.services.rollouts.status import read_snapshot
+from sluice.services.rollouts.view import build_view
 from sluice_operator.local_mode.home import Home
 
 ROOT: Final = Path(__file__).resolve().parents[3]
@@ -131,7 +132,8 @@ class Site:
         home = Home(root=self.folder / "home")
         if "status" not in home.rollouts.find(name):
             return {}
-        return read_snapshot(Target(home=home.root), home.rollouts, name).view
+        target = Target(home=home.root)
+        return build_view(target, read_snapshot(target, home.rollouts, name))
 
 
 @asynccontextmanager

@@ -126,7 +126,7 @@ class TerminalDisplay:
 
 def _render_rollout(series: RolloutSeries) -> Text:
     latest = series.read_snapshot()
-    return render_summary(None, latest.view, summarize_rollout(latest), get_width())
+    return render_summary(None, latest, summarize_rollout(latest), get_width())
 
 
 def _rollouts_table(series: RolloutSeries) -> Table:

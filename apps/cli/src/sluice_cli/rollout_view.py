@@ -8,25 +8,23 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from rich.console import RenderableType
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 from sluice.services.installation.target import Target
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_command, wrap_text
-from sluice.services.rollouts.gate_line import GateLine, fold_gates
-from sluice.services.rollouts.next_action import NextAction
-from sluice.services.rollouts.summary import RolloutSummary
-from sluice.services.rollouts.view import (
+from sluice.services.rollouts.gate_line import (
+    NOT_EVALUATED,
     SHARE_METRICS,
-    RolloutView,
+    GateLine,
     describe_concern,
-    describe_model,
-    describe_overturned,
-    list_awaited_gates,
-    list_notes,
-    list_revision_rows,
-    name_models,
+    fold_gates,
 )
+from sluice.services.rollouts.next_action import NextAction
+from sluice.services.rollouts.snapshot import Snapshot
+from sluice.services.rollouts.summary import RolloutSummary, list_notes, list_revision_rows
+from sluice_core.api.holds import HoldKind
+from sluice_operator.registry.uri import parse_version
 
 from sluice_cli.output import TitledPanel
 
@@ -51,7 +49,7 @@ _VERDICT_STYLES = {"Harm": "bold red", "Safe": "bold green", "Inconclusive": "ye
 
 
 def render_summary(
-    target: Target | None, view: RolloutView, summary: RolloutSummary, width: int, height: int = 0
+    target: Target | None, snapshot: Snapshot, summary: RolloutSummary, width: int, height: int = 0
 ) -> Text:
     """Render a rollout, with advice for `target`. Omit the last gates if they exceed `height`."""
 
@@ -59,12 +57,12 @@ def render_summary(
         return [Text(wrap_text(to_one_line(one), width), style) for one in texts if one]
 
     head = [
-        *wrap([f"{view['name']}: {summary.state}"], choose_style(view, summary)),
+        *wrap([f"{snapshot.name}: {summary.state}"], choose_style(snapshot, summary)),
         *wrap(summary.alerts, "red"),
         *wrap(summary.outcome),
         *wrap(summary.blockers, "yellow"),
     ]
-    facts = wrap([*(() if view.get("logOnly") else _list_revisions(view)), *summary.notes])
+    facts = wrap([*_list_revisions(snapshot), *summary.notes])
     advice = target and summary.action and format_action(target, summary.action, width)
     action = [Text(advice, "bold")] if advice else []
     for lead, one in zip(("Faster", "Or"), summary.shortcuts, strict=False):
@@ -82,13 +80,13 @@ def render_summary(
     return text
 
 
-def choose_style(view: RolloutView, summary: RolloutSummary) -> str:
+def choose_style(snapshot: Snapshot, summary: RolloutSummary) -> str:
     """Return the colour of a state. Only harm to clients now is red."""
     if summary.alerts:
         return "bold red"
-    if summary.blockers or view["phase"] == "RolledBack":
+    if summary.blockers or snapshot.phase == "RolledBack":
         return "bold yellow"
-    return PHASE_STYLES.get(view["phase"], "bold cyan")
+    return PHASE_STYLES.get(snapshot.phase, "bold cyan")
 
 
 def format_action(target: Target, action: NextAction, width: int, lead: str = "Next") -> str:
@@ -109,8 +107,8 @@ def _render_gate_summaries(gates: Sequence[GateLine], width: int) -> Iterator[Te
         yield Text(wrapped, _STYLES[one.tone])
 
 
-def _list_revisions(view: RolloutView) -> Iterator[str]:
-    for one in list_revision_rows(view):
+def _list_revisions(snapshot: Snapshot) -> Iterator[str]:
+    for one in list_revision_rows(snapshot):
         facts = (
             "traffic unknown" if one.observed is None else f"{one.observed}% of the traffic",
             f"{one.desired}% desired" if one.observed not in {None, one.desired} else "",
@@ -120,51 +118,51 @@ def _list_revisions(view: RolloutView) -> Iterator[str]:
         yield f"{one.role}: {one.model} ({one.name}), {', '.join(filter(None, facts))}"
 
 
-def render_rollout(view: RolloutView) -> RenderableType:
+def render_rollout(target: Target | None, snapshot: Snapshot) -> RenderableType:
     """Render the full view of one deployment."""
-    body: list[RenderableType] = [_format_headline(view)]
-    body += [] if view.get("logOnly") else [_traffic_table(view)]
+    body: list[RenderableType] = [_format_headline(snapshot)]
+    body += [] if snapshot.is_log_only else [_traffic_table(snapshot)]
     body += (
-        Text(f"{'hold' if one.get('blocking') else 'later'}: {one['message']}")
-        for one in view.get("holds", ())
+        Text(f"{'hold' if one.blocking else 'later'}: {one.message}")
+        for one in snapshot.status.holds
     )
-    if view["gates"]:
-        body.append(_render_gates(view))
-    if any("segments" in gate for gate in view["gates"]):
-        body.append(_segments_table(view))
-    if "stream" in view:
-        body += _render_stream(view["stream"])
-    if "governance" in view:
-        body += _render_governance(view)
-    if view["error"]:
-        body.append(Text(f"engine: {view['error']}", style="red"))
+    if snapshot.gates:
+        body.append(_render_gates(snapshot))
+    if any(gate.segments for gate in snapshot.gates):
+        body.append(_segments_table(snapshot))
+    if snapshot.stream:
+        body += _render_stream(snapshot.stream)
+    body += _render_governance(target, snapshot)
+    if snapshot.error:
+        body.append(Text(f"engine: {snapshot.error}", style="red"))
     body += (
-        Text(f"{label}: {one['message']}", style="" if one["status"] else "yellow")
-        for label, one in list_notes(view)
+        Text(f"{one.label}: {one.message}", style="" if one.is_fine else "yellow")
+        for one in list_notes(snapshot, snapshot.message)
     )
-    return TitledPanel(f"{view['name']} · attempt {view['attempt']}", *body)
+    return TitledPanel(f"{snapshot.name} · attempt {snapshot.status.attempt}", *body)
 
 
-def _format_headline(view: RolloutView) -> Text:
+def _format_headline(snapshot: Snapshot) -> Text:
     """Format the phase and step, with the status message below them."""
-    step = view["step"]
-    text = Text(view["phase"], style=PHASE_STYLES.get(view["phase"], "bold cyan"))
-    if step:
-        text.append(f"  step {step['index'] + 1}/{step['total']} ({step['title']})", style="cyan")
-    text.append(f"\n{name_models(view, view['message'])}", style="default")
-    if overturned := describe_overturned(view):
+    text = Text(snapshot.phase, style=PHASE_STYLES.get(snapshot.phase, "bold cyan"))
+    if step := snapshot.step:
+        text.append(f"  step {step.index + 1}/{step.total} ({step.title})", style="cyan")
+    text.append(f"\n{snapshot.name_models(snapshot.message)}", style="default")
+    if overturned := snapshot.describe_overturned():
         text.append(f"\n{overturned}", style="red")
     return text
 
 
-def _traffic_table(view: RolloutView) -> Table:
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("revision", "model", "role", "desired", "observed", "mirror", "ready"):
-        table.add_column(column, style="bold" if column == "revision" else "")
-    for one in list_revision_rows(view):
+def _start_table(first: str, *others: str) -> Table:
+    return Table(Column(first, style="bold"), *others, box=None, padding=(0, 2, 0, 0))
+
+
+def _traffic_table(snapshot: Snapshot) -> Table:
+    table = _start_table("revision", "model", "role", "desired", "observed", "mirror", "ready")
+    for one in list_revision_rows(snapshot):
         table.add_row(
             one.name,
-            Text(describe_model(view, one.name), overflow="fold"),
+            Text(one.uri if parse_version(one.uri) else one.model, overflow="fold"),
             one.role,
             f"{one.desired}%",
             "?" if one.observed is None else f"{one.observed}%",
@@ -174,40 +172,41 @@ def _traffic_table(view: RolloutView) -> Table:
     return table
 
 
-def _render_gates(view: RolloutView) -> RenderableType:
-    if not view["candidate"] and not any("samples" in gate for gate in view["gates"]):
-        names = ", ".join(gate["name"] for gate in view["gates"])
+def _render_gates(snapshot: Snapshot) -> RenderableType:
+    status, gates = snapshot.status, snapshot.gates
+    if not status.candidate and not any(gate.message for gate in gates):
+        names = ", ".join(gate.name for gate in gates)
         return Text(f"gates: {names}; not evaluated, because there is no candidate")
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("gate", "role", "verdict", "evidence"):
-        table.add_column(column, style="bold" if column == "gate" else "")
-    for gate in view["gates"]:
-        verdict = Text(gate["verdict"], _VERDICT_STYLES[gate["verdict"]])
-        if gate["verdict"] == "Safe" and gate["name"] in list_awaited_gates(view):
+    # A Safe gate may still need more samples.
+    awaited = {
+        name for one in status.holds if one.kind == HoldKind.ANALYSIS for name in one.subjects
+    }
+    table = _start_table("gate", "role", "verdict", "evidence")
+    for gate in snapshot.gates:
+        verdict = Text(gate.verdict, _VERDICT_STYLES[gate.verdict])
+        if gate.verdict == "Safe" and gate.name in awaited:
             verdict = Text("Waiting", "cyan")
-        if concern := describe_concern(gate, view.get("accepted", ())):
-            verdict = Text() if gate["verdict"] == "Safe" else verdict.append("\n")
+        if concern := describe_concern(gate, status.accepted):
+            verdict = Text() if gate.verdict == "Safe" else verdict.append("\n")
             verdict.append(concern, style="yellow")
-        table.add_row(gate["name"], gate["role"], verdict, Text(gate["explanation"]))
+        table.add_row(gate.name, gate.role, verdict, Text(gate.message or NOT_EVALUATED))
     return table
 
 
-def _render_governance(view: RolloutView) -> Iterator[Text]:
-    governance = view["governance"]
-    for one in (one for one in view["conditions"] if one["type"] == "Approved"):
-        is_clear = one["reason"] == "Approved"
-        if one["message"] not in view["message"]:
-            yield Text(f"governance: {one['message']}", style="" if is_clear else "yellow")
-        if not is_clear and "command" in governance:
-            yield Text(f"to see the evidence and how to approve, run `{governance['command']}`")
+def _render_governance(target: Target | None, snapshot: Snapshot) -> Iterator[Text]:
+    approved = snapshot.find_condition("Approved")
+    is_clear = approved.reason in {"", "Approved"}
+    if approved.message not in snapshot.message:
+        yield Text(f"governance: {approved.message}", style="" if is_clear else "yellow")
+    if target and snapshot.status.governance and not is_clear:
+        command = target.format_command("approvals", snapshot.name)
+        yield Text(f"to see the evidence and how to approve, run `{command}`")
 
 
 def _render_stream(stream: Mapping[str, Any]) -> Iterator[RenderableType]:
     style = {True: "red", False: "", None: "yellow"}[stream["lagging"]]
     yield Text(f"stream: {stream['message']}", style=style)
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("worker", "state", "records waiting", "lag"):
-        table.add_column(column, style="bold" if column == "worker" else "")
+    table = _start_table("worker", "state", "records waiting", "lag")
     for one in stream["workers"]:
         state = f"{one['state']} ({one['code']})" if one["code"] else one["state"]
         lag = f"{one['lagRecords']:,}", f"{one['lagSeconds']:,.1f}s"
@@ -218,25 +217,23 @@ def _render_stream(stream: Mapping[str, Any]) -> Iterator[RenderableType]:
         yield table
 
 
-def _segments_table(view: RolloutView) -> Table:
-    table = Table(box=None, padding=(0, 2, 0, 0))
-    for column in ("gate", "segment", "share", "labels", "stable", "candidate", "verdict"):
-        table.add_column(column, style="bold" if column == "gate" else "")
-    for gate in view["gates"]:
+def _segments_table(snapshot: Snapshot) -> Table:
+    table = _start_table("gate", "segment", "share", "labels", "stable", "candidate", "verdict")
+    for gate in snapshot.gates:
         segments, digits = (
-            gate.get("segments", ()),
-            ".1%" if gate["metric"] in SHARE_METRICS else ".4g",
+            gate.segments,
+            ".1%" if gate.metric in SHARE_METRICS else ".4g",
         )
         for one in segments[:MAX_SEGMENT_ROWS]:
-            verdict = "unproven" if one["verdict"] == "Inconclusive" else one["verdict"]
+            verdict = "unproven" if one.verdict == "Inconclusive" else one.verdict
             table.add_row(
-                gate["name"],
-                Text(f"{one['column']}={one['value']}"),
-                f"{one['share']:.1%}",
-                f"{one['labels']:,}",
-                *(f"{one[who]:{digits}}" if who in one else "" for who in ("stable", "candidate")),
-                Text(verdict + (" (thin)" if one["thin"] else ""), _VERDICT_STYLES[one["verdict"]]),
+                gate.name,
+                Text(f"{one.column}={one.value}"),
+                f"{one.share:.1%}",
+                f"{one.labels:,}",
+                *("" if who is None else f"{who:{digits}}" for who in (one.stable, one.candidate)),
+                Text(verdict + (" (thin)" if one.thin else ""), _VERDICT_STYLES[one.verdict]),
             )
         if segments[MAX_SEGMENT_ROWS:]:
-            table.add_row(gate["name"], "more: see `sluice rollout explain`")
+            table.add_row(gate.name, "more: see `sluice rollout explain`")
     return table

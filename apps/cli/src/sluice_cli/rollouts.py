@@ -12,13 +12,11 @@ from rich.text import Text
 from sluice.services.installation.target import Target
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
-from sluice.services.overview.summary import summarize_with_incidents
+from sluice.services.rollouts.gate_line import NOT_EVALUATED
 from sluice.services.rollouts.next_action import WAIT
 from sluice.services.rollouts.progress_log import ProgressLog
+from sluice.services.rollouts.snapshot import Snapshot, name_revision
 from sluice.services.rollouts.status import (
-    STOPPED,
-    Snapshot,
-    is_over,
     list_snapshots,
     open_rollouts,
     read_open_incidents,
@@ -26,7 +24,7 @@ from sluice.services.rollouts.status import (
     watch_rollout,
 )
 from sluice.services.rollouts.summary import RolloutSummary, summarize_rollout
-from sluice.services.rollouts.view import RolloutView
+from sluice.services.rollouts.view import build_view
 
 from sluice_cli.options import Output
 from sluice_cli.output import (
@@ -87,45 +85,48 @@ def show_all(target: Target, output: Output) -> None:
     rollouts = open_rollouts(target)
     snapshots = list_snapshots(target, rollouts)
     if output is Output.JSON:
-        print_json([one.view for one in snapshots])
+        print_json([build_view(target, one) for one in snapshots])
         return
     if not snapshots:
         print_text(f"no deployments in {rollouts.place}")
         return
     incidents = read_open_incidents(rollouts)
     found = [
-        (one.view, summarize_with_incidents(one, incidents.get(one.view["name"], ())))
+        (one, summarize_rollout(one, incidents.get(one.name, ())))
         for one in snapshots
         if "status" in one.body
     ]
-    harmed = {view["name"] for view, one in found if one.alerts and view["phase"] != STOPPED}
-    rows = [_format_row(one.view, is_harmed=one.view["name"] in harmed) for one in snapshots]
+    harmed = {one.name for one, summary in found if summary.alerts and one.is_running}
+    rows = [_format_row(one, is_harmed=one.name in harmed) for one in snapshots]
     print_columns([("name", "phase", "step", "weight", "stable", "candidate"), *rows])
-    for view, summary in sorted(found, key=lambda pair: not pair[1].alerts):
-        _print_attention(target, view, summary)
-        if view["phase"] == STOPPED:  # this applies to all of them
+    for snapshot, summary in sorted(found, key=lambda pair: not pair[1].alerts):
+        _print_attention(target, snapshot, summary)
+        if not snapshot.is_running:  # this applies to all of them
             break
 
 
-def _format_row(view: RolloutView, *, is_harmed: bool) -> Sequence[str]:
-    step = view["step"]
+def _format_row(snapshot: Snapshot, *, is_harmed: bool) -> Sequence[str]:
+    step, status = snapshot.step, snapshot.status
     return (
-        view["name"],
-        view["phase"] + (" (!)" if is_harmed else ""),
-        f"{step['index'] + 1}/{step['total']} {step['title']}" if step else "",
-        f"{view['weight']}%" if view["candidate"] and not view.get("logOnly") else "",
-        *(view["modelNames"].get(view[role], "") for role in ("stable", "candidate")),
+        snapshot.name,
+        snapshot.phase + (" (!)" if is_harmed else ""),
+        f"{step.index + 1}/{step.total} {step.title}" if step else "",
+        f"{status.traffic.desired_weight}%"
+        if status.candidate and not snapshot.is_log_only
+        else "",
+        name_revision(status.stable),
+        name_revision(status.candidate),
     )
 
 
-def _print_attention(target: Target, view: RolloutView, summary: RolloutSummary) -> None:
+def _print_attention(target: Target, snapshot: Snapshot, summary: RolloutSummary) -> None:
     if summary.action is None or (
         summary.action is WAIT and not (summary.alerts or summary.blockers)
     ):
         return
     lines = (*(summary.alerts or summary.outcome[:1]), *summary.blockers)
-    text = wrap_text(f"\n{view['name']}: " + "\n  ".join(map(to_one_line, lines)), get_width())
-    console.print(Text(text, choose_style(view, summary)), soft_wrap=True)
+    text = wrap_text(f"\n{snapshot.name}: " + "\n  ".join(map(to_one_line, lines)), get_width())
+    console.print(Text(text, choose_style(snapshot, summary)), soft_wrap=True)
     print_text(format_action(target, summary.action, get_width()))
 
 
@@ -133,7 +134,7 @@ def show(target: Target, name: str, output: Output, *, verbose: bool = False) ->
     """Print the status of a rollout, and return the code for `--exit-code`."""
     latest = read_snapshot(target, open_rollouts(target), name)
     if output is Output.JSON:
-        print_json(latest.view)
+        print_json(build_view(target, latest))
     else:
         _print_rollout(target, latest, verbose=verbose)
     return exit_code(latest)
@@ -143,10 +144,10 @@ def _print_rollout(
     target: Target, latest: Snapshot, *, verbose: bool, has_incidents: bool = True
 ) -> None:
     incidents = read_open_incidents(open_rollouts(target)) if has_incidents else {}
-    summary = summarize_with_incidents(latest, incidents.get(latest.view["name"], ()))
-    console.print(render_summary(target, latest.view, summary, get_width()), soft_wrap=True)
+    summary = summarize_rollout(latest, incidents.get(latest.name, ()))
+    console.print(render_summary(target, latest, summary, get_width()), soft_wrap=True)
     if verbose:
-        console.print("", render_rollout(latest.view | ({} if summary.gates else {"gates": []})))
+        console.print("", render_rollout(target, latest))
 
 
 def follow(target: Target, name: str, timeout: str, *, verbose: bool = False) -> int:
@@ -172,18 +173,18 @@ def show_changes(
 
     def write(latest: Snapshot) -> None:
         summary = summarize_rollout(latest)
-        if is_over(latest.view) or not (lines := log.select_lines(latest, summary)):
+        if latest.is_settled or not (lines := log.select_lines(latest, summary)):
             return
         if verbose:
-            lines += (f"{one['name']}: {one['explanation']}" for one in latest.view["gates"])
+            lines += (f"{one.name}: {one.message or NOT_EVALUATED}" for one in latest.gates)
         print_progress(wrap_text("\n  ".join(map(to_one_line, lines)), get_width(), "    "))
         if target and summary.action and summary.action is not WAIT:
             print_progress(format_action(target, summary.action, get_width()))
 
     def redraw(latest: Snapshot) -> None:
-        view, size = latest.view, (get_width(), console.height)
-        summary = render_summary(target, view, summarize_rollout(latest), *size)
-        live.update(render_rollout(view) if verbose else summary)
+        size = get_width(), console.height
+        summary = render_summary(target, latest, summarize_rollout(latest), *size)
+        live.update(render_rollout(target, latest) if verbose else summary)
 
     if not console.is_terminal:
         yield write

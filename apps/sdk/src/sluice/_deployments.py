@@ -243,9 +243,10 @@ class Deployments(ClientBase):
     @public
     def deployments(self) -> list[RolloutStatus]:
         """Return the status of each deployment."""
-        from sluice.services.rollouts.status import list_current_views
+        from sluice.services.rollouts.status import list_snapshots, open_rollouts
 
-        return [build_status(view) for view in list_current_views(self._target)]
+        snapshots = list_snapshots(self._target, open_rollouts(self._target))
+        return [build_status(self._target, one) for one in snapshots]
 
     @public
     def rollout(self, name: str) -> Rollout:

@@ -17,7 +17,6 @@ from sluice._rollout_results import (
     Explanation,
     Hold,
     RolloutStatus,
-    build_history,
     build_status,
 )
 from sluice.errors import (
@@ -63,9 +62,9 @@ class Rollout:
     @public
     def status(self) -> RolloutStatus:
         """Return the current status of the deployment."""
-        from sluice.services.rollouts.status import build_current_view
+        from sluice.services.rollouts.status import take_snapshot
 
-        return build_status(build_current_view(self._target, self._read()))
+        return build_status(self._target, take_snapshot(self._target, self._read()))
 
     @public
     def wait(
@@ -97,10 +96,24 @@ class Rollout:
     @public
     def history(self) -> tuple[Attempt, ...]:
         """Return the deployment's finished attempts, oldest first."""
-        from sluice.services.rollouts.status import open_rollouts
-        from sluice.services.rollouts.undos import read_history
+        from sluice_base.masking import hide_passwords
 
-        return build_history(read_history(open_rollouts(self._target), self._read()))
+        from sluice.services.rollouts.snapshot import Snapshot
+        from sluice.services.rollouts.status import open_rollouts
+        from sluice.services.rollouts.undos import find_undos, read_history
+
+        snapshot = Snapshot(body=self._read())
+        return tuple(
+            Attempt(
+                number=past.number,
+                model=hide_passwords(past.revision.uri),
+                outcome=past.outcome,
+                cause=past.cause,
+                peak_weight=past.peak_weight,
+                ended_at=past.ended_at or snapshot.now,
+            )
+            for past in read_history(snapshot, find_undos(open_rollouts(self._target), snapshot))
+        )
 
     @public
     def explain(

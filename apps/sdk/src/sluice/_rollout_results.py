@@ -1,6 +1,6 @@
 """The values that describe a rollout: its status, attempts, explanation and plan."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from html import escape
@@ -13,6 +13,9 @@ from sluice.services.messages.python_wording import render, render_stored
 
 if TYPE_CHECKING:
     from sluice_judge.explain.result import Explanation as LossExplanation
+
+    from sluice.services.installation.target import Target
+    from sluice.services.rollouts.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -114,25 +117,23 @@ class RolloutStatus:
         return format_card(f"Deployment {self.name}", fields, *holds, *gates)
 
 
-def build_status(view: Mapping[str, Any]) -> RolloutStatus:
-    """Convert the view of a deployment."""
+def build_status(target: "Target", snapshot: "Snapshot") -> RolloutStatus:
+    """Convert the snapshot of a deployment."""
     from sluice_base.masking import hide_passwords
 
     from sluice.services.rollouts.python_advice import describe_holds
     from sluice.services.rollouts.routes import format_route
-    from sluice.services.rollouts.view import describe_overturned, name_models
+    from sluice.services.rollouts.view import build_view
 
-    uris = {revision: hide_passwords(uri) for revision, uri in view.get("models", {}).items()}
-    forecast = view.get("forecast") or {"isEarliest": True}
-    is_expected = not (forecast.get("isEarliest") or view["phase"] in {"Pending", "Stopped"})
+    status, view = snapshot.status, build_view(target, snapshot)
+    forecast = status.forecast if snapshot.is_live else None
     return RolloutStatus(
-        name=view["name"],
-        phase=view["phase"],
-        message=describe_holds(dict(view))
-        or render_stored(name_models(dict(view), view["message"])),
-        stable=uris.get(view["stable"]),
-        candidate=uris.get(view["candidate"]),
-        weight=view["weight"],
+        name=snapshot.name,
+        phase=snapshot.phase,
+        message=describe_holds(snapshot) or render_stored(snapshot.name_models(snapshot.message)),
+        stable=hide_passwords(status.stable.uri) if status.stable else None,
+        candidate=hide_passwords(status.candidate.uri) if status.candidate else None,
+        weight=status.traffic.desired_weight,
         gates=tuple(
             GateStatus(
                 name=one["name"],
@@ -146,21 +147,21 @@ def build_status(view: Mapping[str, Any]) -> RolloutStatus:
         ),
         holds=tuple(
             Hold(
-                kind=one["kind"],
-                message=one["message"],
-                remedy=one["remedy"],
-                blocking=one.get("blocking", False),
-                needs_user=one.get("needsUser", False),
-                key=one.get("key", ""),
+                kind=one.kind,
+                message=one.message,
+                remedy=one.remedy,
+                blocking=one.blocking,
+                needs_user=one.needs_user,
+                key=one.key,
             )
-            for one in view.get("holds", ())
+            for one in status.holds
         ),
-        promotion_at=datetime.fromisoformat(forecast["promotionAt"]) if is_expected else None,
-        details=view,
-        base_url=view.get("baseUrl"),
-        backtest=render_stored(view["backtest"]["message"]) if "backtest" in view else None,
+        promotion_at=forecast.promotion_at if forecast and not forecast.is_earliest else None,
+        details=view | {"phase": snapshot.phase, "message": snapshot.message},
+        base_url=snapshot.base_url or None,
+        backtest=render_stored(status.backtest.message) if status.backtest else None,
         routes=tuple(render(format_route(one)) for one in view.get("routes", ())),
-        overturned=render_stored(describe_overturned(dict(view))) or None,
+        overturned=render_stored(snapshot.describe_overturned()) or None,
     )
 
 
@@ -184,23 +185,6 @@ class Attempt:
     cause: str
     peak_weight: int = field(repr=False)
     ended_at: datetime = field(repr=False)
-
-
-def build_history(history: Iterable[Mapping[str, Any]]) -> tuple[Attempt, ...]:
-    """Return the finished attempts of a ModelDeployment."""
-    from sluice_base.masking import hide_passwords
-
-    return tuple(
-        Attempt(
-            number=past["number"],
-            model=hide_passwords(past["revision"]["uri"]),
-            outcome=past["outcome"],
-            cause=past["cause"],
-            peak_weight=past["peakWeight"],
-            ended_at=datetime.fromisoformat(past["endedAt"]),
-        )
-        for past in history
-    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, repr=False)

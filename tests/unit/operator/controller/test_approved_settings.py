@@ -4,14 +4,13 @@ from copy import deepcopy
 from datetime import timedelta
 
 import pytest
-from sluice._rollout_results import build_status
-from sluice.services.rollouts.view import build_view
 from sluice_kube.resources import MODEL_DEPLOYMENT
 from sluice_operator.controller.restore import parse_status
 from support.operator.governed import GovernedWorld, revision_of
 from support.operator.spec_edits import ALWAYS_ONE, EDITS, STREAM, read_outputs, read_shared
 from support.operator.world import KEY
 from support.rollout.clearance import GOVERNANCE, OWNER, VALIDATOR
+from support.rollout.screens import read_status
 
 FLAG = {"classes": ["0"], "action": "Flag"}
 NEXT = {"outputs": ALWAYS_ONE, "fallback": EDITS["fallback"], "stream": STREAM}
@@ -50,7 +49,7 @@ def test_a_waiting_change_is_a_hold_that_no_decision_reads(world):
     world.deploy("v1", outputs=ALWAYS_ONE)
     world.start()
     world.run(2)
-    (hold,) = build_status(build_view(world.body)).holds
+    (hold,) = read_status(world.body).holds
     assert (hold.kind, hold.blocking, hold.needs_user) == ("SettingsChange", True, True)
     assert world.status["holds"][0]["subjects"] == ["outputs"]
     assert parse_status(world.body).holds == ()

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import numpy as np
-from sluice.services.rollouts.view import find_explanation
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice_core.phase import Phase
 from sluice_core.types import ModelComparison
 from sluice_ledger.sqlite.store import SqliteLedger
@@ -46,6 +46,9 @@ def test_the_status_names_the_broken_class_after_a_rollback(tmp_path):
             ledger.append_predictions([stable, candidate])
         ledger.append_labels(truth(f"r{row}", label) for row, label in enumerate(labels))
         laptop.until(Phase.ROLLED_BACK, within=30)
-        eventually(lambda: find_explanation(laptop.run(3).home.rollouts.find(NAME), 2), within=30)
-    (found,) = find_explanation(laptop.home.rollouts.find(NAME), 2).findings
+        eventually(
+            lambda: Snapshot(body=laptop.run(3).home.rollouts.find(NAME)).find_explanation(2),
+            within=30,
+        )
+    (found,) = Snapshot(body=laptop.home.rollouts.find(NAME)).find_explanation(2).findings
     assert (found.where, found.confusions[0].predicted) == ('label = "c"', "a")

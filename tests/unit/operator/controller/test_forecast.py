@@ -7,10 +7,8 @@ import numpy as np
 import pytest
 from sluice.services.overview.attention import Inspection, Topic
 from sluice.services.rollouts.next_action import WAIT
-from sluice.services.rollouts.python_advice import describe_holds
-from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import summarize_rollout
-from sluice.services.rollouts.view import build_view
 from sluice_core.api.status import GateArrivals
 from sluice_core.phase import Phase
 from sluice_judge.pairs.assessment import assess
@@ -20,6 +18,7 @@ from support.console.rollouts import QUALITY, start
 from support.console.situations import SLO, create
 from support.local.paired import start_shadow
 from support.local.simulated import NAME
+from support.rollout.screens import read_status
 from support.rollout.shadow import SimulatedPairs
 
 START, HOUR = datetime(2026, 1, 1, tzinfo=UTC), timedelta(hours=1)
@@ -39,7 +38,7 @@ def advance(laptop, seconds, every=5):
         laptop.pass_time(timedelta(seconds=every))
         laptop.look()
     body = laptop.home.rollouts.find(NAME)
-    return Snapshot(body=body, view=build_view(body) | {"at": laptop.world.now.isoformat()})
+    return Snapshot(body=body, now=laptop.world.now)
 
 
 def set_rate(laptop, rate):
@@ -47,9 +46,7 @@ def set_rate(laptop, rate):
 
 
 def measure_left(snapshot):
-    times = snapshot.view["forecast"]["promotionAt"], snapshot.view["at"]
-    end, now = map(datetime.fromisoformat, times)
-    return (end - now).total_seconds()
+    return (snapshot.status.forecast.promotion_at - snapshot.now).total_seconds()
 
 
 @pytest.mark.slow
@@ -135,8 +132,8 @@ def test_stopped_data_needs_a_user_until_it_returns(tmp_path):
     assert "stalled" in summary.outcome[0]
     assert "the last one arrived 1" in summary.gates[0].text
     assert "labels" in summary.action.text
-    assert stalled.wait.lead.message in describe_holds(stalled.view)
-    (finding,) = Inspection(stalled.body).list_findings(is_running=True)
+    assert stalled.wait.lead.message in read_status(stalled.body).message
+    (finding,) = Inspection(stalled).list_findings()
     assert finding.topic is Topic.NO_DATA
     assert abs(finding.since - stopped) < timedelta(seconds=25)
     set_rate(laptop, 20)

@@ -4,9 +4,9 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice.services.rollouts.view import build_view
 from sluice_operator.controller.status import StatusView
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
+from support.rollout.screens import read_view
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status
 
 
@@ -27,4 +27,4 @@ def test_a_ready_revision_reports_why_its_replacement_pod_fails():
     ready = next(one for one in shown["conditions"] if one["type"] == "Ready")
     assert (ready["status"], ready["message"].endswith("other predictions")) == ("True", True)
     body = {"metadata": {"name": "churn"}, "spec": spec().to_dict(), "status": shown}
-    assert build_view(body)["failed"] == {STABLE.name: "other predictions"}
+    assert read_view(body)["failed"] == {STABLE.name: "other predictions"}

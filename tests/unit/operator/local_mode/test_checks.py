@@ -4,12 +4,8 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from rich.console import Console
 from sluice.services.history.outcome import find_outcome
-from sluice.services.rollouts.status import Snapshot
-from sluice.services.rollouts.view import build_view
-from sluice_cli.rollout_view import render_rollout
-from sluice_cli.rollouts import ROLLED_BACK, exit_code
+from sluice_cli.rollouts import ROLLED_BACK
 from sluice_core.api.v1alpha1 import Metric
 from sluice_core.message import get_code
 from sluice_core.phase import Phase
@@ -19,6 +15,7 @@ from sluice_operator.rollout.status import PauseReason
 from sluice_operator.simulation.behaviour import Behaviour
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, revision_name, uri, wanted
 from support.messages import assert_message
+from support.rollout.screens import read_exit_code, read_view, show_rollout
 
 NEW_INPUT = Difference(name="input/visits", detail="it requires the new input 'visits'")
 COMPATIBLE = ModelComparison(task="Classification", may_reject_more=False)
@@ -54,7 +51,7 @@ class CheckedLaptop(SimulatedLaptop):
 
     @property
     def view(self):
-        return build_view(self.home.rollouts.find(NAME))
+        return read_view(self.home.rollouts.find(NAME))
 
     def reason(self, kind):
         return next((one["reason"] for one in self.view["conditions"] if one["type"] == kind), None)
@@ -169,7 +166,7 @@ def test_a_deployment_that_rejects_nearly_everything_is_degraded(laptop):
     view = laptop.run(6).view
     assert (view["phase"], laptop.reason("Ready")) == ("Degraded", "RequestsFailing")
     assert_message(view["outage"], revision_name("1"), "19", "20")
-    assert exit_code(Snapshot(body=laptop.home.rollouts.find(NAME), view=view)) == ROLLED_BACK
+    assert read_exit_code(laptop.home.rollouts.find(NAME)) == ROLLED_BACK
     laptop.outage = None
     assert (laptop.run(6).view["phase"], laptop.view["outage"]) == ("Healthy", "")
 
@@ -226,9 +223,7 @@ def test_differences_that_are_found_only_at_the_promotion_are_reported(laptop):
     laptop.apply(**IMMEDIATE, compatibility={"accept": ["unchecked"]}).run(6)
     (promoted,) = (event for event in laptop.told if event.reason == "Promoted")
     assert NEW_INPUT.name in promoted.message
-    console = Console(record=True, width=200)
-    console.print(render_rollout(laptop.view))
-    assert NEW_INPUT.name in console.export_text()
+    assert NEW_INPUT.name in show_rollout(laptop.home.rollouts.find(NAME), "--verbose")
 
 
 def test_a_rejected_model_does_not_show_the_checks_of_a_later_one(laptop):

@@ -121,7 +121,7 @@ def test_approvers_and_auditors_see_a_change_that_waits(laptop):
     approve(laptop.deploy("1"), "1")
     client = connect(laptop.until_stable("1").deploy("1", outputs=ALWAYS_ONE).run(2))
     rollout, approval, terminal = read_screens(laptop)
-    assert "not in effect" in rollout["advice"]
+    assert "not in effect" in rollout["status"]
     assert "Replace" in approval["proposal"]
     assert "change to outputs is not in effect" in terminal
     (request,) = client.approvals()

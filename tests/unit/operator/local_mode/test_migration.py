@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 from sluice.services.installation.home import open_home
-from sluice.services.rollouts.view import build_view
 from sluice_core.errors import SpecError
 from sluice_core.phase import Outcome, Phase
 from sluice_core.types import ActionVerb
@@ -18,6 +17,7 @@ from sluice_operator.rollout.replay import status_from_json
 from support.data.archives import extract_archive
 from support.local.simulated import FAILING, HEALTHY, NAME, SimulatedLaptop, revision_name, uri
 from support.messages import raises
+from support.rollout.screens import read_view
 
 WRITTEN = Path(__file__).with_name("earlier") / "home-0.1.0-3f53815.tgz"
 """Contains `churn` with three attempts (the last has 20% of the traffic and a requested pause),
@@ -59,7 +59,7 @@ def test_the_gates_of_a_finished_attempt_are_kept(root, phase):
     status = json.loads(file.read_text())
     file.write_text(json.dumps(status | {"phase": phase, "candidate": None, "weight": 0}))
     evidence = {name: gate["evidence"] for name, gate in status["gates"].items()}
-    gates = build_view(open_home(root).rollouts.find(NAME))["gates"]
+    gates = read_view(open_home(root).rollouts.find(NAME))["gates"]
     shown = {gate["name"]: (gate["verdict"], gate.get("samples")) for gate in gates}
     assert shown == {name: (one["verdict"], one["samples"]) for name, one in evidence.items()}
     assert any(samples for _, samples in shown.values())

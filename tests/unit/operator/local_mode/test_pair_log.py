@@ -12,7 +12,6 @@ from sluice.services.history.source import _attempt_from_home
 from sluice.services.installation.target import Target
 from sluice.services.review.queue import ReviewQueue
 from sluice.services.rollout_page.page import read_rollout_page
-from sluice.services.rollouts.view import build_view, list_notes
 from sluice_base.tags import name_weight_tag
 from sluice_cli.main import app
 from sluice_core.api.defaults import apply_defaults
@@ -32,6 +31,7 @@ from support.ledger.rows import answered, truth
 from support.ledger.world import sqlite_world
 from support.local.simulated import NAME, SimulatedLaptop, revision_name, wanted
 from support.rollout.pairs import ACCURACY, DETECT, DETECTION, HOUR, binary, shadow_policy
+from support.rollout.screens import read_view, show_rollout
 from support.rollout.shadow import SimulatedPairLog
 from typer.testing import CliRunner
 
@@ -103,7 +103,7 @@ def start(laptop, gate, **policy):
 
 
 def find_quality(laptop):
-    conditions = build_view(laptop.home.rollouts.find(NAME))["conditions"]
+    conditions = read_view(laptop.home.rollouts.find(NAME))["conditions"]
     return next(one["reason"] for one in conditions if one["type"] == "QualityJudged")
 
 
@@ -281,8 +281,8 @@ def test_unlabelled_pairs_of_an_earlier_attempt_do_not_waive_the_days(laptop, le
 @pytest.mark.slow
 def test_requests_after_a_promotion_undo_it_through_restarts(laptop, ledger, world):
     def find_note():
-        view = build_view(laptop.home.rollouts.find(NAME))
-        return dict(list_notes(view))["scoring"]["message"]
+        shown = show_rollout(laptop.home.rollouts.find(NAME))
+        return " ".join(shown.partition("\nscoring: ")[2].split())
 
     pairs = promote(laptop, ledger, world)
     predict(ledger, pairs, rows := range(ROWS, 2 * ROWS), mirrored=False)

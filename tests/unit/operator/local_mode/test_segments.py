@@ -10,7 +10,6 @@ from sluice.services.history.explain import decisions_to_dict, select_decisions
 from sluice.services.history.source import load_attempt
 from sluice.services.rollout_page.page import write_report
 from sluice_cli.history import print_decisions
-from sluice_cli.rollout_view import render_rollout
 from sluice_core.api.gate import MAX_TOTAL_SEGMENT_COLUMNS
 from sluice_core.api.status import ModelDeploymentStatus
 from sluice_core.phase import Phase
@@ -22,6 +21,7 @@ from support.local.segmented import GATE, WITH_GROUP, SegmentedLaptop
 from support.local.simulated import HEALTHY, NAME, uri, wanted
 from support.messages import assert_message
 from support.operator.segments import paired_window, pairs
+from support.rollout.screens import show_rollout
 
 GOOD, HARMED = pairs("a", 3600, worse=40, better=400), pairs("b", 400, worse=100, better=10)
 
@@ -44,11 +44,13 @@ def test_harm_in_a_default_segment_is_named_everywhere_and_stays_text(laptop, tm
     runs = [one for one in laptop.home.objects.list(ROLLOUT_RUN) if one["spec"]["attempt"] == 2]
     (tmp_path / "run.json").write_text(json.dumps({"kind": "List", "items": runs}))
     record = load_attempt(tmp_path / "run.json", "", 0)
-    decisions, screens = select_decisions(record, ""), [StringIO(), StringIO()]
+    decisions, screen = select_decisions(record, ""), StringIO()
     assert not list(record.mismatched)
-    print_decisions(record, decisions, Console(file=screens[0], width=500))
-    Console(file=screens[1], width=500).print(render_rollout(view))
-    assert all(name in one.getvalue() for one in screens)
+    print_decisions(record, decisions, Console(file=screen, width=500))
+    assert name in screen.getvalue()
+    assert (
+        name in show_rollout(laptop.home.rollouts.find(NAME), "--verbose").partition("segment ")[2]
+    )
     sentence = decisions_to_dict(record, decisions)["outcome"]["sentence"]
     texts = (laptop.find_event("GateHarm"), laptop.quality["message"], sentence)
     assert all(name in one for one in (*texts, view["message"]))

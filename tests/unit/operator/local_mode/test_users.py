@@ -3,13 +3,13 @@
 from dataclasses import replace
 
 import pytest
-from sluice.services.rollouts.view import build_view
 from sluice_core.phase import Phase
 from sluice_core.types import UserTraffic
 from sluice_operator.local_mode.controller import Controller
 from sluice_operator.simulation.behaviour import Behaviour
 from support.local.simulated import HEALTHY, NAME, SimulatedLaptop, uri, wanted
 from support.messages import assert_message
+from support.rollout.screens import read_view
 
 POLICY = {
     "strategy": {
@@ -46,7 +46,7 @@ class UsersLaptop(SimulatedLaptop):
 
     @property
     def view(self):
-        return build_view(self.home.rollouts.find(NAME))
+        return read_view(self.home.rollouts.find(NAME))
 
     @property
     def condition(self):

@@ -10,7 +10,6 @@ from sluice.services.history.explain import explain_decision, format_decision, s
 from sluice.services.history.outcome import describe_proven_safety
 from sluice.services.history.source import ReplayedAttempt
 from sluice.services.rollout_page.charts import find_unit
-from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.hypotheses import describe_harm, describe_verdicts
 from sluice_core.api.metric import TALLY_METRICS
 from sluice_core.api.v1alpha1 import Gate, Spec
@@ -24,6 +23,7 @@ from sluice_operator.rollout.gates import format_unproven, with_baseline
 from sluice_operator.rollout.replay import ReplayedDecision
 from sluice_operator.rollout.status import GateState
 from support.rollout.pairs import ACCURACY, HOUR, MANY_CLASSES, build_pairs, delay, shadow_policy
+from support.rollout.screens import describe_gate
 from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 

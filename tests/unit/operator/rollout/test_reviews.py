@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
-from sluice.services.rollouts.gate_line import describe_gate
 from sluice_judge.pairs.review_update import estimate_review_labels
 from sluice_judge.verdict import estimate_effect
 from sluice_operator.controller.forecast import add_waits
@@ -25,6 +24,7 @@ from support.rollout.pairs import (
     delay,
     shadow_policy,
 )
+from support.rollout.screens import describe_gate
 from support.rollout.shadow import ShadowRollout
 from support.rollout.specs import spec
 

@@ -4,7 +4,6 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
-from sluice.services.rollouts.gate_line import describe_gate
 from sluice_core.api.server import Server
 from sluice_core.types import Arm, ScrapeOffset, Window
 from sluice_judge.pair_evidence import Concern
@@ -12,6 +11,7 @@ from sluice_operator.controller.status import gate_to_dict
 from sluice_operator.rollout.gates import create_gate_states
 from sluice_operator.rollout.shared_outage import is_outage_shared
 from sluice_operator.rollout.status_update import update_status
+from support.rollout.screens import describe_gate
 from support.rollout.specs import CANDIDATE, NOW, sight, spec, status
 
 SPEC = spec(

@@ -24,6 +24,7 @@ from sluice.services.rollout_page.page import read_attempt, read_rollout_page
 from sluice.services.rollout_page.record import explain_moment
 from sluice.services.rollouts.actions import ActionResult
 from sluice.services.rollouts.next_action import trace_failures
+from sluice.services.rollouts.undos import show_outcome
 from sluice_ui.formats import to_datetime
 
 from sluice_console.problems import RefusalError
@@ -39,7 +40,7 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
     """Show the current attempt, or an earlier one."""
     target = visit.require(VIEW_DEPLOYMENTS, namespace, name)
     page = read_rollout_page(target, name, attempt)
-    is_failing = page.is_current and trace_failures(page.view)
+    is_failing = page.is_current and trace_failures(page.snapshot)
     if is_failing and not visit.access.find_denial(LIST_DEPLOYMENTS, namespace):
         found = visit.reads.read("online store", partial(_check_views, target, namespace, name))
         if isinstance(found, list):
@@ -50,7 +51,10 @@ def show_rollout(visit: CurrentVisit, namespace: str, name: str, attempt: int = 
         name=name,
         target=target,
         page=page,
-        sign_off=locate_sign_off(visit, namespace, name) if page.advice.link == "sign-off" else "",
+        show_outcome=show_outcome,
+        sign_off=locate_sign_off(visit, namespace, name)
+        if page.advice.button == "sign-off"
+        else "",
         denial=visit.access.summarize_denials(
             (COMMANDS[one.key].rights for one in page.offers), namespace, name
         ),

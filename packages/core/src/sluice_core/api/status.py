@@ -488,6 +488,11 @@ class ConditionStatus(StatusModel):
     observed_generation: Count = 0
     """Generation of the spec that the condition refers to."""
 
+    @property
+    def is_true(self) -> bool:
+        """Whether the condition is known to hold."""
+        return self.status == "True"
+
 
 class VersionStatus(StatusModel):
     """One version in the model registry."""

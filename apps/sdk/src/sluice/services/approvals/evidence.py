@@ -12,11 +12,12 @@ from sluice_core.api.attestation import AttestationSpec, AttestationType
 from sluice_core.api.governance import TrustedKey
 from sluice_core.api.metric import GateRole
 from sluice_core.api.server import is_server_uri
+from sluice_core.api.status import RevisionStatus
 from sluice_core.api.v1alpha1 import Spec
 from sluice_core.governance.evidence import METRICS, read_package_files, verify_attestations
 from sluice_core.governance.settings import get_settings_status, list_changes, select_settings
 from sluice_core.model_name import EXTERNAL_PREFIX
-from sluice_core.phase import Outcome, show_log_outcome
+from sluice_core.phase import Outcome
 from sluice_core.signing.envelope import report_malformed
 from sluice_core.signing.keys import SigningError
 from sluice_core.text import format_count
@@ -40,6 +41,8 @@ from sluice.services.messages.durations import format_seconds
 from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.rollouts.gate_line import describe_gate
 from sluice.services.rollouts.phrases import describe_exposure, describe_reason
+from sluice.services.rollouts.snapshot import Snapshot
+from sluice.services.rollouts.undos import show_outcome
 from sluice.services.rollouts.waiting import Model
 
 _SHORT_DIGEST = len("sha256:") + 12
@@ -208,53 +211,56 @@ def _compare(path: str, old: object, new: object) -> dict[str, str]:
 
 def describe_trade_offs(body: Object, findings: Sequence[str]) -> tuple[str, ...]:
     """Return what the gates have found."""
-    status = body["status"]
+    snapshot = Snapshot(body=body)
     texts = {
-        f"{one['name']}/{one.get('concern')}": f"gate {one['name']}: {describe_gate(one).text}"
-        for one in status.get("gates", ())
+        f"{one.name}/{one.concern}": f"gate {one.name}: {describe_gate(one).text}"
+        for one in snapshot.status.gates
     }
-    texts["VerdictOverturned"] = status.get("followUp", {}).get("overturned", "")
+    texts["VerdictOverturned"] = snapshot.follow_up.overturned
     return tuple(texts.get(one) or f"{one}, found in an earlier attempt" for one in findings)
 
 
-def list_verdicts(status: Object, model: Model) -> Iterator[RolloutVerdict]:
+def list_verdicts(body: Object, model: Model) -> Iterator[RolloutVerdict]:
     """Yield the results of a model's attempts, oldest first. The digest identifies a model."""
+    snapshot = Snapshot(body=body)
+    status = snapshot.status
 
-    def is_model(revision: Object | None) -> bool:
-        digest = (revision or {}).get("digest")
-        return model.matches(revision) or (bool(digest) and digest == model.digest)
+    def is_model(revision: RevisionStatus | None) -> bool:
+        stored = revision.to_dict() if revision else {}
+        return model.matches(stored) or (
+            bool(model.digest) and stored.get("digest") == model.digest
+        )
 
-    for past in (one for one in status.get("history", ()) if is_model(one["revision"])):
-        summary = f"It was {past['outcome'].lower()}."
-        if past["revision"].get("uri", "").startswith(EXTERNAL_PREFIX):
-            outcome = show_log_outcome(past["outcome"], past.get("code", ""))
-            summary = f"The result was {outcome}{describe_reason(past, status)}."
-        elif past["outcome"] in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
+    for past in (one for one in status.history if is_model(one.revision)):
+        summary = f"It was {past.outcome.lower()}."
+        if past.revision.uri.startswith(EXTERNAL_PREFIX):
+            summary = f"The result was {show_outcome(past)}{describe_reason(past, status)}."
+        elif past.outcome in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
             reason = describe_reason(past, status)
-            summary = f"It was rolled back{reason}. {describe_exposure(past, None)}"
+            summary = f"It was rolled back{reason}. {describe_exposure(past.peak_weight, None)}"
         yield RolloutVerdict(
-            attempt=past["number"],
-            outcome=past["outcome"],
-            is_harm=past.get("code") in _HARM_CODES,
+            attempt=past.number,
+            outcome=past.outcome,
+            is_harm=past.code in _HARM_CODES,
             summary=summary,
-            cause=hide_passwords(past["cause"]),
-            ended_at=datetime.fromisoformat(past["endedAt"]),
+            cause=hide_passwords(past.cause),
+            ended_at=past.ended_at or snapshot.now,
         )
-    late = status.get("followUp") or {}
-    if late.get("overturned") and is_model(status.get("stable")):
+    late = snapshot.follow_up
+    if late.overturned and is_model(status.stable):
         yield RolloutVerdict(
-            attempt=late["attempt"],
+            attempt=late.attempt,
             outcome="Overturned",
-            is_harm=late.get("harmProven", False),
+            is_harm=late.harm_proven,
             summary="Late labels contradict its promotion.",
-            cause=late["overturned"],
+            cause=late.overturned,
         )
-    for gate in status.get("gates", ()) if is_model(status.get("candidate")) else ():
-        if gate.get("verdict") == Verdict.HARM and gate["role"] != GateRole.OBSERVE:
+    for gate in status.gates if is_model(status.candidate) else ():
+        if gate.verdict == Verdict.HARM and gate.role != GateRole.OBSERVE:
             yield RolloutVerdict(
-                attempt=status["attempt"],
+                attempt=status.attempt,
                 outcome="InProgress",
                 is_harm=True,
-                summary=f"The gate `{gate['name']}` proved harm.",
-                cause=gate.get("message", ""),
+                summary=f"The gate `{gate.name}` proved harm.",
+                cause=gate.message,
             )

@@ -56,7 +56,8 @@ from sluice.services.messages.notices import warn
 from sluice.services.policy.plan import format_step_end
 from sluice.services.rollouts.actions import ANSWER_POLL_SECONDS, ANSWER_SECONDS
 from sluice.services.rollouts.hypotheses import describe_verdicts
-from sluice.services.rollouts.status import is_up_to_date, open_rollouts
+from sluice.services.rollouts.snapshot import is_up_to_date
+from sluice.services.rollouts.status import open_rollouts
 from sluice.services.rollouts.waiting import Model, find_desired, list_revisions
 
 _FROM_PACKAGE: Final = frozenset({"Acceptance", "Fairness", "Signature"})
@@ -378,7 +379,7 @@ def build_request(place: Namespace, body: Object, subject: Subject) -> ApprovalR
         else None,
         changes=describe_changes(body, spec) if isinstance(spec, Spec) else {},
         trade_offs=describe_trade_offs(body, subject.findings),
-        verdicts=tuple(list_verdicts(body["status"], model)),
+        verdicts=tuple(list_verdicts(body, model)),
         stable=stable,
         policy_digest=subject.policy_digest,
         rollout_policy=_describe_policy(place, spec, serving or model, model),

@@ -39,8 +39,7 @@ from sluice.services.approvals.results import (
 )
 from sluice.services.installation.access import Right
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.status import is_up_to_date
-from sluice.services.rollouts.view import is_log_only
+from sluice.services.rollouts.snapshot import is_log_only, is_up_to_date
 from sluice.services.rollouts.waiting import Model, find_desired
 
 VIEW_APPROVALS: Final = tuple(

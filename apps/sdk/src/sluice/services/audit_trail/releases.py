@@ -8,8 +8,8 @@ from typing import Any, Final
 from sluice_base.masking import hide_passwords
 from sluice_components.errors import RegistryUnavailableError
 from sluice_components.registry import version_by_number
+from sluice_core.api.status import AttemptStatus
 from sluice_core.model_name import format_model
-from sluice_core.phase import show_log_outcome
 from sluice_kube.errors import RefusedError
 from sluice_kube.resources import MODEL_APPROVAL, ROLLOUT_ACTION, Kind, Object, status_of
 from sluice_ledger.audit import AuditEntry, AuditKind
@@ -26,9 +26,9 @@ from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.notices import warn
-from sluice.services.rollouts.status import build_current_view, open_rollouts
-from sluice.services.rollouts.undos import read_history
-from sluice.services.rollouts.view import RolloutView
+from sluice.services.rollouts.snapshot import Snapshot
+from sluice.services.rollouts.status import open_rollouts, take_snapshot
+from sluice.services.rollouts.undos import find_undos, read_history, show_outcome
 
 Plain = Mapping[str, Any]
 _OF_PEOPLE: Final = frozenset({AuditKind.ACTION, AuditKind.APPROVAL, AuditKind.OVERRIDE})
@@ -87,7 +87,7 @@ class StablePeriod:
 class Releases:
     """The past of a deployment. Each list starts with the newest item."""
 
-    view: RolloutView
+    snapshot: Snapshot
     stable: Version | None
     attempts: Sequence[Attempt]
     activities: Sequence[Activity]
@@ -111,19 +111,15 @@ def read_releases(target: Target, name: str) -> Releases:
     rollouts = open_rollouts(target)
     body = rollouts.find(name)
     parse_status(body)  # reports a damaged status
-    status = status_of(body)
-    view = build_current_view(target, body)
-    if view.get("logOnly"):
-        status = {**status, "history": list(map(_show_recommendation, status.get("history", ())))}
-    else:
-        status = {**status, "history": read_history(rollouts, body)}
-    attempts = sorted(_list_attempts(status), key=lambda one: -one.number)
+    snapshot = take_snapshot(target, body)
+    stable, history = snapshot.status.stable, read_history(snapshot, find_undos(rollouts, snapshot))
+    attempts = sorted(_list_attempts(snapshot, history), key=lambda one: -one.number)
     objects = (*_list(rollouts, ROLLOUT_ACTION), *_list(rollouts, MODEL_APPROVAL))
     mine = (one for one in objects if (one.get("spec") or {}).get("target") == name)
     names = _name_attempts(attempts)
     return Releases(
-        view=view,
-        stable=_to_version(status["stable"]) if status.get("stable") else None,
+        snapshot=snapshot,
+        stable=_to_version(stable.to_dict()) if stable else None,
         attempts=attempts,
         activities=_sort(_describe_object(one, names) for one in mine),
     )
@@ -135,7 +131,7 @@ def add_logged_past(releases: Releases, source: AuditSource) -> Releases:
     Raises:
         LedgerError: The log cannot be read.
     """
-    with open_trail(source, releases.view["name"]) as trail:
+    with open_trail(source, releases.snapshot.name) as trail:
         history = next(iter(trail.histories.values()))
         older = {one.number: one for one in _list_logged_attempts(history)}
         attempts = older | {one.number: one for one in releases.attempts}
@@ -180,18 +176,14 @@ def _to_attempt(number: int, revision: Plain, facts: Plain, ended: datetime | No
     )
 
 
-def _show_recommendation(past: Plain) -> Plain:
-    return {**past, "outcome": show_log_outcome(past["outcome"], past.get("code", ""))}
-
-
-def _list_attempts(status: Plain) -> Iterator[Attempt]:
-    past = status.get("history", ())
-    for one in past:
-        ended = datetime.fromisoformat(one["endedAt"])
-        yield _to_attempt(one["number"], one["revision"], one, ended)
-    if status.get("candidate") and all(one["number"] != status["attempt"] for one in past):
-        facts = {"cause": status["message"], "peakWeight": status["traffic"]["peakWeight"]}
-        yield _to_attempt(status["attempt"], status["candidate"], facts, None)
+def _list_attempts(snapshot: Snapshot, history: Sequence[AttemptStatus]) -> Iterator[Attempt]:
+    status = snapshot.status
+    for one in history:
+        facts = one.to_dict() | {"outcome": show_outcome(one)}
+        yield _to_attempt(one.number, facts["revision"], facts, one.ended_at)
+    if status.candidate and all(one.number != status.attempt for one in history):
+        facts = {"cause": status.message, "peakWeight": status.traffic.peak_weight}
+        yield _to_attempt(status.attempt, status.candidate.to_dict(), facts, None)
 
 
 def _list_logged_attempts(history: DeploymentHistory) -> list[Attempt]:

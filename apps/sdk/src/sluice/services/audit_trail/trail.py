@@ -35,8 +35,8 @@ from sluice.services.audit_trail.history import DeploymentHistory, order
 from sluice.services.audit_trail.results import AuditGap, RecordedTraining
 from sluice.services.installation.target import DEFAULT_WORKSPACE, Target
 from sluice.services.messages.notices import warn
+from sluice.services.rollouts.snapshot import is_log_only
 from sluice.services.rollouts.status import open_rollouts
-from sluice.services.rollouts.view import is_log_only
 
 Key = tuple[str, str]
 _OF_DEPLOYMENT: Final = (

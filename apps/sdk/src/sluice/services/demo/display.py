@@ -15,8 +15,7 @@ from sluice.services.demo.rollout import FinishedRollout, is_paused_by_outage, r
 from sluice.services.demo.scenario import DemoScenario, ScenarioRollout
 from sluice.services.demo.site import Site
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.status import Snapshot
-from sluice.services.rollouts.view import build_view
+from sluice.services.rollouts.snapshot import Snapshot
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,8 +68,7 @@ class RolloutSeries:
 
     def read_snapshot(self) -> Snapshot:
         """Return the current state of the deployment, which is already serving."""
-        body = self.site.rollouts.find(self.scenario.deployment)
-        return Snapshot(body=body, view=build_view(body))
+        return Snapshot(body=self.site.rollouts.find(self.scenario.deployment))
 
 
 class Display(Protocol):

@@ -18,7 +18,7 @@ from sluice_operator.rollout.status import CONCERN_PAUSES, Attempt, PauseReason,
 
 from sluice.services.demo.scenario import ScenarioRollout
 from sluice.services.demo.site import Site, locate_logs
-from sluice.services.rollouts.view import find_explanation
+from sluice.services.rollouts.snapshot import Snapshot
 
 POLL_SECONDS = 0.2
 RECORD_SECONDS = 60.0
@@ -141,7 +141,7 @@ def _await_explanation(site: Site, name: str, attempt: Attempt) -> Explanation |
         harmed = [
             one["metric"] for one in body["status"].get("gates", ()) if one["verdict"] == "Harm"
         ]
-        why = find_explanation(body, attempt.number)
+        why = Snapshot(body=body).find_explanation(attempt.number)
         if why or not all(has_row_losses(one) or one == Metric.ERROR_RATE for one in harmed):
             return why
         time.sleep(POLL_SECONDS)

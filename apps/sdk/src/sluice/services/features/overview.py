@@ -30,7 +30,7 @@ from sluice.services.installation.registry_access import open_registry
 from sluice.services.installation.target import Target
 from sluice.services.messages.errors import KNOWN_ERRORS, format_message
 from sluice.services.messages.notices import Listener, listen
-from sluice.services.rollouts.status import build_current_view
+from sluice.services.rollouts.status import take_snapshot
 
 __all__ = [
     "Inventory",
@@ -152,10 +152,10 @@ def _describe_stream(target: Target, body: Object) -> StreamRow:
     topics = {name: stream[name] for name in TOPIC_FIELDS if stream.get(name)}
     row = StreamRow(name=name_of(body), topics=topics)
     try:
-        found = build_current_view(target, body).get("stream")
+        found = take_snapshot(target, body).stream
     except (*KNOWN_ERRORS, KeyError, TypeError) as error:
         return replace(row, message=f"The status cannot be read: {format_message(error)}")
-    if found is None:
+    if not found:
         return row
     fields = {name: found[name] for name in ("lagging", "message", "replicas")}
     return replace(row, workers=tuple(found["workers"]), **fields)

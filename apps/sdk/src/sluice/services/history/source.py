@@ -28,7 +28,7 @@ from sluice_operator.rollout.replay import ReplayedDecision
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.home import open_home
 from sluice.services.installation.target import Target
-from sluice.services.rollouts.view import find_explanation
+from sluice.services.rollouts.snapshot import Snapshot
 
 Plain = Mapping[str, Any]
 
@@ -114,7 +114,7 @@ def load_attempt(source: Target | Path, name: str, attempt: int) -> ReplayedAtte
     record = _load_stored(source, name, attempt)
     with suppress(SluiceError):  # the record outlives its deployment
         body = choose_installation(source).open_rollouts().find(name)
-        record = replace(record, why=find_explanation(body, record.attempt))
+        record = replace(record, why=Snapshot(body=body).find_explanation(record.attempt))
     return record
 
 

@@ -12,7 +12,7 @@ from sluice_core.api.incident import Incident, IncidentState
 from sluice_core.api.metric import GateRole
 from sluice_core.api.server import get_model_uri
 from sluice_core.api.serving import STREAM_LAGGING
-from sluice_core.api.status import StableState
+from sluice_core.api.status import ConditionStatus, StableState
 from sluice_core.model_name import format_model
 from sluice_core.phase import RECOMMENDED, Outcome, Phase
 from sluice_core.types import Verdict
@@ -20,13 +20,10 @@ from sluice_kube.resources import Object, name_of, namespace_of
 from sluice_operator.controller.monitor_states import MONITOR_OK
 
 from sluice.services.monitor.wording import describe_client_harm, describe_subsided
-from sluice.services.rollouts.countdown import Countdown
-from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.gate_line import describe_gate
-from sluice.services.rollouts.holds import read_wait
+from sluice.services.rollouts.holds import list_unmet
 from sluice.services.rollouts.phrases import TOO_SLOW, describe_exposure, describe_reason
-from sluice.services.rollouts.status import is_up_to_date
-from sluice.services.rollouts.view import is_log_only
+from sluice.services.rollouts.snapshot import Snapshot, name_revision
 from sluice.services.rollouts.waiting import SLOW_SECONDS, find_desired
 
 
@@ -96,11 +93,6 @@ _CONSENTS: Final[dict[str, tuple[str, str]]] = {
 """The predicate and the screen of each hold that a person's consent ends."""
 
 
-def name_revision(revision: Object | None) -> str:
-    """Return the name and version of a revision's model, or "" if there is no revision."""
-    return str(revision.get("model") or format_model(revision["uri"])) if revision else ""
-
-
 def name_desired(body: Object) -> str:
     """Return the name and version of the model that the spec selects."""
     return format_model(
@@ -136,32 +128,35 @@ def describe_incident(incident: Incident, namespace: str) -> Finding:
 class Inspection:
     """The findings in the status of one deployment."""
 
-    def __init__(self, body: Object) -> None:
-        self._body = body
-        self._status: Object = body.get("status") or {}
-        self._conditions = {one["type"]: one for one in self._status.get("conditions", ())}
-        self._stable = name_revision(self._status.get("stable"))
-        self._candidate = name_revision(self._status.get("candidate"))
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._snapshot, self._body, self._status = snapshot, snapshot.body, snapshot.status
+        self._stable = name_revision(self._status.stable)
+        self._candidate = name_revision(self._status.candidate)
 
-    def list_findings(self, *, is_running: bool) -> Iterator[Finding]:
+    def list_findings(self) -> Iterator[Finding]:
         """Yield the findings. Without a controller, only those that outlast a restart."""
-        if self._status and is_log_only(self._body) and is_up_to_date(self._body):
+        if self._snapshot.is_log_only and self._snapshot.is_current:
             yield from self._check_logs()
             yield from self.check_conditions()
             yield from self._check_clearance()
             return
-        if is_running:
+        if self._snapshot.is_running:
             yield from self._check_serving()
             yield from self._check_progress()
             yield from self.check_conditions()
-        if self._status and is_up_to_date(self._body):
+        if self._snapshot.is_current:
             yield from self._check_rollback()
             yield from self._check_follow_up()
             yield from self._check_clearance()
             yield from self._check_waits()
 
     def _find(
-        self, topic: Topic, sentence: str, detail: str, since: str | None, screen: str = "rollout"
+        self,
+        topic: Topic,
+        sentence: str,
+        detail: str,
+        since: datetime | None,
+        screen: str = "rollout",
     ) -> Finding:
         return Finding(
             topic=topic,
@@ -169,18 +164,20 @@ class Inspection:
             deployment=name_of(self._body),
             sentence=sentence,
             detail=detail,
-            since=datetime.fromisoformat(since).astimezone(UTC) if since else None,
+            since=since.astimezone(UTC) if since else None,
             screen=screen,
             key=screen,
         )
 
-    def _report(self, topic: Topic, sentence: str, one: Object, screen: str = "rollout") -> Finding:
+    def _report(
+        self, topic: Topic, sentence: str, one: ConditionStatus, screen: str = "rollout"
+    ) -> Finding:
         """Return a finding whose details are in a condition."""
-        return self._find(topic, sentence, one["message"], one.get("lastTransitionTime"), screen)
+        return self._find(topic, sentence, one.message, one.last_transition_time, screen)
 
-    def _get_condition(self, kind: str, status: str) -> Object | None:
-        found = self._conditions.get(kind)
-        return found if found and found["status"] == status else None
+    def _get_condition(self, kind: str, status: str) -> ConditionStatus | None:
+        found = self._snapshot.find_condition(kind)
+        return found if found.status == status else None
 
     def _check_logs(self) -> Iterator[Finding]:
         if outcome := self._get_condition(RECOMMENDED, "False"):
@@ -191,95 +188,77 @@ class Inspection:
             yield self._report(Topic.NO_DATA, "The expected logs do not arrive.", logs)
         else:
             yield from self._check_waits()
-            if self._status.get("candidate") and not self._status.get("pause"):
+            if self._status.candidate and not self._status.pause:
                 yield from self._check_data()
 
     def _check_serving(self) -> Iterator[Finding]:
         status = self._status
-        if status.get("phase") == Phase.FAILED:
+        if status.phase == Phase.FAILED:
             sentence = f"{self._candidate or name_desired(self._body)} failed to start."
-            yield self._find(Topic.OUTAGE, sentence, status["message"], status.get("since"))
+            yield self._find(Topic.OUTAGE, sentence, status.message, status.since)
         ready = self._get_condition("Ready", "False")
         if (
             not ready
             or not self._stable
-            or is_log_only(self._body)
-            or status["phase"] == Phase.TERMINATING
+            or self._snapshot.is_log_only
+            or status.phase == Phase.TERMINATING
         ):
             return
-        if ready["reason"] == "RequestsFailing":
+        if ready.reason == "RequestsFailing":
             sentence = f"{self._stable} rejects or fails nearly all requests."
             yield self._report(Topic.DEGRADED, sentence, ready)
         else:
             yield self._report(Topic.OUTAGE, f"The stable model {self._stable} is down.", ready)
 
     def _check_rollback(self) -> Iterator[Finding]:
-        status = self._status
-        ending: Object
-        if undo := find_failed_undo(self._body):
-            ending = undo.attempt
-            topic = Topic.WARNING if ending.get("code") == "UserAction" else Topic.STALLED
-            found = self._find(topic, undo.sentence, ending["cause"], ending.get("endedAt"))
-            yield replace(found, key="undo")
+        snapshot, status = self._snapshot, self._status
+        if undo := snapshot.describe_failed_undo():
+            last = snapshot.last_attempt
+            topic = Topic.WARNING if last.code == "UserAction" else Topic.STALLED
+            yield replace(self._find(topic, undo, last.cause, last.ended_at), key="undo")
             return
-        if retreat := status.get("retreat"):
-            if retreat["outcome"] not in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
-                return
-            lead, ending = f"{self._candidate} is being rolled back", retreat
-        elif status["phase"] == Phase.ROLLED_BACK and not self._get_waiting():
-            desired = find_desired(self._body)
-            history = reversed(status.get("history", ()))
-            own = (one for one in history if desired and desired.matches(one["revision"]))
-            ending = next(own, {})
+        if status.retreat and status.retreat.outcome in {Outcome.ROLLED_BACK, Outcome.UNDONE}:
+            lead = f"{self._candidate} is being rolled back"
+        elif status.phase == Phase.ROLLED_BACK and not (status.retreat or snapshot.held):
             lead = f"{name_desired(self._body)} was rolled back"
-            if ending.get("outcome") in {None, Outcome.PROMOTED}:  # an undo after the bake
-                ending = {"cause": status["message"]}
         else:
             return
-        reason = describe_reason(ending, status)
-        detail = "" if ending.get("code") == "GateHarm" else ending["cause"]
-        exposure = "" if retreat else describe_exposure(ending, self._body["spec"])
-        detail = f"{exposure} {detail}".strip()
-        has_traffic = retreat and status["traffic"].get("observedWeight") != 0
-        topic = (
-            Topic.DEGRADED if has_traffic and status["traffic"]["peakWeight"] else Topic.ROLLBACK
-        )
-        since = ending.get("endedAt") or status.get("since")
-        yield replace(self._find(topic, f"{lead}{reason}.", detail, since), key="rollback")
+        detail, since, ending = status.message, status.since, snapshot.rollback
+        if ending and ending.outcome != Outcome.PROMOTED:  # otherwise, an undo after the bake
+            lead, since = lead + describe_reason(ending, status), ending.ended_at or since
+            detail = "" if ending.code == "GateHarm" else ending.cause
+            if not status.retreat:
+                detail = f"{describe_exposure(ending.peak_weight, self._body['spec'])} {detail}"
+        has_traffic = status.retreat and status.traffic.observed_weight != 0
+        topic = Topic.DEGRADED if has_traffic and status.traffic.peak_weight else Topic.ROLLBACK
+        yield replace(self._find(topic, f"{lead}.", detail.strip(), since), key="rollback")
 
     def _check_follow_up(self) -> Iterator[Finding]:
-        if finding := (self._status.get("followUp") or {}).get("overturned"):
-            since = self._conditions.get("QualityJudged", {}).get("lastTransitionTime")
+        if finding := self._snapshot.follow_up.overturned:
+            since = self._snapshot.find_condition("QualityJudged").last_transition_time
             sentence = f"Late labels contradict the promotion of {self._stable}. Undo or accept it."
             yield replace(self._find(Topic.DEGRADED, sentence, finding, since), key="overturned")
 
-    def _get_waiting(self) -> Object:
-        return (self._status.get("governance") or {}).get("waiting") or {}
-
     def _check_clearance(self) -> Iterator[Finding]:
-        governance = self._status.get("governance") or {}
-        stable = governance.get("stable") or {}
-        if stable.get("state") in {StableState.LAPSED, StableState.UNAPPROVED}:
-            since = self._conditions.get("Approved", {}).get("lastTransitionTime")
+        snapshot, governance, pause = self._snapshot, self._snapshot.governance, self._status.pause
+        stable, settings, trade_off = governance.stable, governance.settings, governance.trade_off
+        if stable and stable.state in {StableState.LAPSED, StableState.UNAPPROVED}:
+            since = snapshot.find_condition("Approved").last_transition_time
             sentence = f"{self._stable} serves without a valid approval."
-            topic = Topic.APPROVAL if stable["state"] == StableState.LAPSED else Topic.WARNING
+            topic = Topic.APPROVAL if stable.state == StableState.LAPSED else Topic.WARNING
             yield self._find(topic, sentence, "", since, "stable approval")
-        settings, trade_off = governance.get("settings") or {}, governance.get("tradeOff") or {}
-        if waiting := self._get_waiting():
-            unmet = read_wait(self._status).unmet
-            yield self._find_unmet(name_revision(waiting["revision"]), unmet, waiting.get("since"))
-        elif fields := ", ".join(settings.get("waiting", ())):
-            yield self._find_unmet(
-                f"A change to {fields} of {self._stable}",
-                _list_unmet(governance),
-                settings.get("waitingSince"),
-            )
-        elif trade_off.get("state") == "Waiting" and (pause := self._status.get("pause")):
-            yield self._find_unmet(
-                f"The trade-off of {self._candidate}", _list_unmet(trade_off), pause.get("since")
-            )
+        if held := governance.waiting:
+            yield self._find_unmet(name_revision(held.revision), snapshot.wait.unmet, held.since)
+        elif settings and settings.waiting:
+            subject = f"A change to {', '.join(settings.waiting)} of {self._stable}"
+            yield self._find_unmet(subject, snapshot.unmet, settings.waiting_since)
+        elif trade_off and trade_off.state == "Waiting" and pause:
+            unmet = list_unmet(trade_off.requirements)
+            yield self._find_unmet(f"The trade-off of {self._candidate}", unmet, pause.since)
 
-    def _find_unmet(self, subject: str, unmet: Mapping[str, str], since: str | None) -> Finding:
+    def _find_unmet(
+        self, subject: str, unmet: Mapping[str, str], since: datetime | None
+    ) -> Finding:
         names, approvals = set(unmet), APPROVAL_REQUIREMENTS - {NO_REJECTION}
         predicate = "is held by the governance policy"
         if NO_REJECTION in names:
@@ -294,13 +273,12 @@ class Inspection:
 
     def _check_waits(self) -> Iterator[Finding]:
         status, subject = self._status, self._candidate or self._stable
-        wait, since = read_wait(status), (status.get("step") or {}).get("since")
-        since = since or status.get("since")
+        wait, since = self._snapshot.wait, status.step.since or status.since
         sentence = f"{subject} {wait.describe() or 'is paused'}."
-        if pause := status.get("pause"):
-            yield self._find(Topic.PAUSED, sentence, pause["message"], pause.get("since"))
+        if pause := status.pause:
+            yield self._find(Topic.PAUSED, sentence, pause.message, pause.since)
         elif wait.is_unreachable:
-            yield self._find(Topic.STALLED, sentence, status["message"], since)
+            yield self._find(Topic.STALLED, sentence, status.message, since)
         elif wait.lead.needs_user and wait.lead.kind in _CONSENTS:
             predicate, screen = _CONSENTS[wait.lead.kind]
             yield self._find(Topic.APPROVAL, f"{subject} {predicate}.", "", since, screen)
@@ -309,22 +287,23 @@ class Inspection:
 
     def _check_progress(self) -> Iterator[Finding]:
         status = self._status
-        if not status or not is_up_to_date(self._body):
-            since = None if status else self._body["metadata"].get("creationTimestamp")
+        if not self._snapshot.is_current:
+            created = not status.phase and self._body["metadata"].get("creationTimestamp")
+            since = datetime.fromisoformat(created) if created else None
             sentence = "The controller has not processed the latest change."
             yield self._find(Topic.STALLED, sentence, "", since)
-        elif status["phase"] == Phase.FAILED or status.get("pause"):
+        elif status.phase == Phase.FAILED or status.pause:
             return
         elif stalled := self._get_condition("Stalled", "True"):
             yield self._report(Topic.STALLED, "The rollout cannot continue.", stalled)
-        elif error := status["traffic"].get("error"):
+        elif error := status.traffic.error:
             sentence = "The traffic split cannot be verified."
-            yield self._find(Topic.STALLED, sentence, error, status.get("driftSince"))
-        elif status["phase"] in {Phase.INITIALIZING, Phase.PREPARING} and not self._get_waiting():
-            if not read_wait(status).needs_user and _is_long_ago(since := status.get("since")):
+            yield self._find(Topic.STALLED, sentence, error, status.drift_since)
+        elif status.phase in {Phase.INITIALIZING, Phase.PREPARING} and not self._snapshot.held:
+            if not self._snapshot.wait.needs_user and _is_long_ago(since := status.since):
                 sentence = f"{self._candidate or self._stable} has not started yet."
-                yield self._find(Topic.STALLED, sentence, status["message"], since)
-        elif status.get("verdict"):  # gates are being evaluated
+                yield self._find(Topic.STALLED, sentence, status.message, since)
+        elif status.verdict:  # gates are being evaluated
             yield from self._check_data()
 
     def _check_data(self) -> Iterator[Finding]:
@@ -332,18 +311,17 @@ class Inspection:
         if blind := self._get_condition("MetricsAvailable", "False"):
             yield self._report(Topic.NO_DATA, f"A gate of {subject} receives no data.", blind)
             return
-        since = (status.get("step") or {}).get("since")
-        gates = [one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE]
-        lines = (describe_gate(one, status) for one in gates if "wait" in one)
+        since = status.step.since
+        gates = [one for one in status.gates if one.role != GateRole.OBSERVE]
+        lines = (describe_gate(one, status) for one in gates if one.wait)
         if stuck := next((one for one in lines if one.remedy), None):
             sentence = f"The gate `{stuck.name}` cannot judge {subject}: {stuck.text}."
             detail = f"To get a verdict, {stuck.remedy}."
             yield self._find(Topic.NO_DATA, sentence, detail, since)
             return
-        wait = read_wait(status)
-        countdown = Countdown(wait, datetime.now(UTC))
+        wait, countdown = self._snapshot.wait, self._snapshot.countdown
         if wait.is_stalled:
-            stops = (one.get("wait", {}).get("silentSince", "") for one in gates)
+            stops = (one.wait.silent_since for one in gates if one.wait and one.wait.silent_since)
             detail, since = f"{wait.lead.message}. {wait.lead.remedy}.", max(stops, default=since)
             yield self._find(Topic.NO_DATA, f"{subject} {wait.describe()}.", detail, since)
         elif countdown.is_too_slow:
@@ -353,12 +331,14 @@ class Inspection:
         elif wait.lead.kind == HoldKind.ANALYSIS and _is_long_ago(since):
             yield from self._check_unmeasured(wait.lead.subjects, since)
 
-    def _check_unmeasured(self, awaited: Collection[str], since: str | None) -> Iterator[Finding]:
+    def _check_unmeasured(
+        self, awaited: Collection[str], since: datetime | None
+    ) -> Iterator[Finding]:
         """An operator before 0.4 did not measure arrivals, and so reported no stall."""
         subject = self._candidate or self._stable
-        gates = (one for one in self._status.get("gates", ()) if "arrivals" not in one)
-        empty = (one for one in gates if one["verdict"] != Verdict.SAFE and not one["samples"])
-        if names := [f"`{one['name']}`" for one in empty if one["name"] in awaited]:
+        gates = (one for one in self._status.gates if not one.arrivals)
+        empty = (one for one in gates if one.verdict != Verdict.SAFE and not one.samples)
+        if names := [f"`{one.name}`" for one in empty if one.name in awaited]:
             sentence = f"{subject} waits for data: {', '.join(names)} counted nothing so far."
             detail = "Gates need traffic, and a quality gate also needs labels."
             yield self._find(Topic.NO_DATA, sentence, detail, since)
@@ -366,18 +346,10 @@ class Inspection:
     def check_conditions(self) -> Iterator[Finding]:
         """Yield the findings that do not depend on a rollout."""
         for (kind, status), (topic, sentence) in _WARNINGS.items():
-            if (one := self._get_condition(kind, status)) and one["reason"] != "NoStableRevision":
+            if (one := self._get_condition(kind, status)) and one.reason != "NoStableRevision":
                 screen = "monitor" if kind == MONITOR_OK else "rollout"
                 yield replace(self._report(topic, sentence, one, screen), key=kind)
 
 
-def _list_unmet(assessed: Object) -> dict[str, str]:
-    """Return the unmet requirements of a change or a trade-off, in the form of `Wait.unmet`."""
-    unmet = (one for one in assessed.get("requirements", ()) if not one["met"])
-    return {one["name"]: f"{one['name']}: {one['message']}" for one in unmet}
-
-
-def _is_long_ago(moment: str | None) -> bool:
-    if not moment:
-        return False
-    return (datetime.now(UTC) - datetime.fromisoformat(moment)).total_seconds() > SLOW_SECONDS
+def _is_long_ago(moment: datetime | None) -> bool:
+    return moment is not None and (datetime.now(UTC) - moment).total_seconds() > SLOW_SECONDS

@@ -8,6 +8,7 @@ from typing import Final
 
 from sluice_core.api.incident import Incident, IncidentState
 from sluice_core.api.metric import GateRole
+from sluice_core.api.status import GateStatus, ModelDeploymentStatus
 from sluice_core.errors import DamagedError
 from sluice_core.phase import NOT_RECOMMENDED, Phase
 from sluice_core.types import Verdict
@@ -25,11 +26,9 @@ from sluice.services.overview.attention import (
     Inspection,
     describe_incident,
     name_desired,
-    name_revision,
 )
-from sluice.services.rollouts.gate_line import is_starting
-from sluice.services.rollouts.status import STOPPED, is_up_to_date
-from sluice.services.rollouts.view import describe_concern, is_log_only
+from sluice.services.rollouts.gate_line import describe_concern, is_starting
+from sluice.services.rollouts.snapshot import Snapshot, name_revision
 
 NO_DATA: Final = "No data"
 _RANKS: Final[dict[str, int]] = {
@@ -39,7 +38,7 @@ _RANKS: Final[dict[str, int]] = {
     Verdict.SAFE: 4,
 }
 """The worst comes first. A concern, such as a trade-off, has rank 1."""
-_MALFORMED: Final = (KeyError, TypeError, ValueError, AttributeError)
+_MALFORMED: Final = (DamagedError, KeyError, TypeError, ValueError, AttributeError)
 """What reading an object raises after it was edited by hand."""
 
 
@@ -123,9 +122,11 @@ def _drop_repeats(findings: Sequence[Finding]) -> Iterator[Finding]:
 
 
 def _add_deployment(overview: Overview, body: Object) -> None:
+    snapshot = Snapshot(
+        body=body, is_running=overview.is_running, is_unattended=overview.is_unattended
+    )
     try:
-        row = _build_row(body, is_running=overview.is_running, is_unattended=overview.is_unattended)
-        findings = list(Inspection(body).list_findings(is_running=overview.is_running))
+        row, findings = _build_row(snapshot), list(Inspection(snapshot).list_findings())
     except _MALFORMED as error:
         overview.problems.append(
             f"The deployment {name_of(body)} in namespace {namespace_of(body)} has an invalid spec"
@@ -148,58 +149,51 @@ def _add_incident(overview: Overview, body: Object) -> None:
         overview.findings.append(describe_incident(incident, namespace_of(body)))
 
 
-def _build_row(body: Object, *, is_running: bool, is_unattended: bool) -> Row:
-    status, stated = body.get("status") or {}, body["spec"].get("governance") or {}
-    governance, traffic = status.get("governance") or {}, status.get("traffic") or {}
-    phase = status["phase"] if status and is_up_to_date(body) else Phase.PENDING.value
-    waiting = (governance.get("waiting") or {}).get("revision")
-    candidate = name_revision(status.get("candidate") or waiting)
-    if not candidate and (
-        phase in {Phase.ROLLED_BACK, NOT_RECOMMENDED} or not status.get("stable")
-    ):
+def _build_row(snapshot: Snapshot) -> Row:
+    body, status = snapshot.body, snapshot.status
+    stated = body["spec"].get("governance") or {}
+    candidate = name_revision(status.candidate or snapshot.held)
+    is_rejected = snapshot.is_current and status.phase in {Phase.ROLLED_BACK, NOT_RECOMMENDED}
+    if not candidate and (is_rejected or not status.stable):
         candidate = name_desired(body)
-    conditions = {one["type"]: one["status"] for one in status.get("conditions", ())}
-    is_routed = is_running or is_unattended
-    is_judged = is_running and phase != Phase.PENDING
+    is_routed = snapshot.is_running or snapshot.is_unattended
     return Row(
         namespace=namespace_of(body),
-        name=name_of(body),
-        phase=phase if is_running else STOPPED,
-        stable=name_revision(status.get("stable")),
-        is_serving=is_routed and conditions.get("Ready") == "True",
+        name=snapshot.name,
+        phase=snapshot.phase,
+        stable=name_revision(status.stable),
+        is_serving=is_routed and snapshot.find_condition("Ready").is_true,
         candidate=candidate,
-        share=traffic.get("observedWeight") if is_routed and status.get("candidate") else 0,
-        mirror=traffic.get("mirrorPercent", 0) if is_routed else 0,
-        verdict=_find_worst_verdict(status) if is_judged and not waiting else "",
-        is_log_only=is_log_only(body),
+        share=status.traffic.observed_weight if is_routed and status.candidate else 0,
+        mirror=status.traffic.mirror_percent if is_routed else 0,
+        verdict=_find_worst_verdict(snapshot) if snapshot.is_live and not snapshot.held else "",
+        is_log_only=snapshot.is_log_only,
         owner=str(stated.get("owner", "")),
-        risk_class=str(governance.get("riskClass") or stated.get("riskClass", "")),
+        risk_class=str(snapshot.governance.risk_class or stated.get("riskClass", "")),
     )
 
 
-def _find_worst_verdict(status: Object) -> str:
+def _find_worst_verdict(snapshot: Snapshot) -> str:
     """Return the worst verdict. The status keeps the gates of a finished attempt, so skip those."""
-    if status["phase"] in {Phase.ROLLED_BACK, NOT_RECOMMENDED}:
-        last = status.get("history") or [{}]
-        return Verdict.HARM.value if last[-1].get("code") == "GateHarm" else ""
-    if not status.get("verdict") or is_starting(status):
+    status = snapshot.status
+    if status.phase in {Phase.ROLLED_BACK, NOT_RECOMMENDED}:
+        return Verdict.HARM.value if snapshot.last_attempt.code == "GateHarm" else ""
+    if not status.verdict or is_starting(status):
         return ""
-    gates = (one for one in status.get("gates", ()) if one["role"] != GateRole.OBSERVE)
-    if status["phase"] in {Phase.PROMOTING, Phase.BAKING}:  # no verdict is awaited any longer
-        gates = (one for one in gates if one["verdict"] == Verdict.HARM or one.get("blindSince"))
-    judged = list(gates)
-    is_counting = any(one["samples"] for one in judged)
-    found = (_get_verdict(one, status, is_counting=is_counting) for one in judged)
+    gates = [one for one in status.gates if one.role != GateRole.OBSERVE]
+    if status.phase in {Phase.PROMOTING, Phase.BAKING}:  # no verdict is awaited any longer
+        gates = [one for one in gates if one.verdict == Verdict.HARM or one.blind_since]
+    is_counting = any(one.samples for one in gates)
+    found = (_get_verdict(one, status, is_counting=is_counting) for one in gates)
     return min(found, key=lambda one: _RANKS.get(one, 1), default="")
 
 
-def _get_verdict(gate: Object, status: Object, *, is_counting: bool) -> str:
-    concern = gate.get("concern")
-    is_open = concern and f"{gate['name']}/{concern}" not in status.get("accepted", ())
-    if is_open and gate["verdict"] != Verdict.HARM:
+def _get_verdict(gate: GateStatus, status: ModelDeploymentStatus, *, is_counting: bool) -> str:
+    if gate.verdict == Verdict.HARM:
+        return gate.verdict
+    if gate.concern and f"{gate.name}/{gate.concern}" not in status.accepted:
         return describe_concern(gate, ())
-    if gate["verdict"] == Verdict.SAFE and ("wait" in gate or concern):
-        gate = {**gate, "verdict": Verdict.INCONCLUSIVE.value}
-    is_for_later = is_counting and "wait" not in gate  # such as a canary's gate in a shadow
-    has_data = (gate["samples"] or is_for_later) and not gate.get("blindSince")
-    return str(gate["verdict"]) if has_data or gate["verdict"] == Verdict.HARM else NO_DATA
+    is_for_later = is_counting and not gate.wait  # such as a canary's gate in a shadow
+    if gate.blind_since or not (gate.samples or is_for_later):
+        return NO_DATA
+    return Verdict.INCONCLUSIVE.value if gate.wait or gate.concern else gate.verdict

@@ -38,7 +38,7 @@ def plan_routes(plan: dict[str, Any], spec: Spec, applied: Object) -> list[Route
         seconds=max(map(_find_seconds, planned)),
         has_own_steps=not plan["filled"],
         has_backtest_step=spec.strategy.backtest is not None,
-        backtest={},
+        backtest=None,
         recorded=status_of(applied).get("recordedLabels", 0),
         has_inputs=spec.recording is not None,
         review=_describe_review(gates) if all(one["awaitedIn"] for one in planned) else "",

@@ -19,7 +19,7 @@ from sluice_ui.formats import capitalize, format_evidence, format_number, format
 
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
-from sluice.services.rollouts.view import SHARE_METRICS
+from sluice.services.rollouts.gate_line import SHARE_METRICS
 
 Points = Sequence[tuple[float, GatePoint]]
 MAX_DOTS: Final = 12

@@ -1,49 +1,45 @@
 """The top of a rollout's page: what is happening, and the one action that it calls for."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
 from sluice_base.masking import hide_passwords
 from sluice_core.api.holds import HoldKind
-from sluice_core.message import get_code
-from sluice_core.phase import DEGRADED, Phase
-from sluice_core.types import Revision
-from sluice_operator.controller.model_names import add_model_names, name_model
+from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, Outcome, Phase
+from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.controller.stored_messages import get_param
-from sluice_operator.rollout.status import CONCERN_PAUSES, Status
+from sluice_operator.rollout.status import CONCERN_PAUSES
 from sluice_ui.formats import capitalize
 
 from sluice.services.history.outcome import ENDINGS
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
 from sluice.services.overview.attention import Finding, Topic
+from sluice.services.rollout_page.offers import COMMANDS
 from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.tiles import GateTile
-from sluice.services.rollouts.failed_undo import find_failed_undo
-from sluice.services.rollouts.gate_line import lacks_labels, needs_labels, suspects_harm
-from sluice.services.rollouts.holds import Remedy, Wait
 from sluice.services.rollouts.log_only import (
-    STOPPED_TEXT,
-    advise_on_logs,
     describe_log_ending,
-    describe_logs,
 )
-from sluice.services.rollouts.next_action import trace_failures
-from sluice.services.rollouts.phrases import TOO_SLOW, describe_exposure
-from sluice.services.rollouts.routes import count_unfinished_reviews
-from sluice.services.rollouts.status import PENDING_MESSAGE, STOPPED, Snapshot, describe_stop
-from sluice.services.rollouts.view import (
-    RolloutView,
-    describe_held_change,
-    describe_overturned,
-    find_condition,
-    is_change_rejected,
-    name_models,
-)
+from sluice.services.rollouts.next_action import WAIT, NextAction
+from sluice.services.rollouts.phrases import describe_exposure
+from sluice.services.rollouts.snapshot import Snapshot, name_revision
+from sluice.services.rollouts.summary import RolloutSummary
 
 FAILURES: Final = frozenset({"RolledBack", "Undone"})
 """The outcomes that reject a model."""
+_TONES: Final[dict[str, str]] = {
+    **dict.fromkeys((Phase.HEALTHY, RECOMMENDED), "good"),
+    **dict.fromkeys((Phase.ROLLING_BACK, Phase.FAILED, DEGRADED), "bad"),
+    **dict.fromkeys((Phase.ROLLED_BACK, NOT_RECOMMENDED, "Paused"), "warn"),
+    Phase.TERMINATING: "plain",
+    Phase.PENDING: "unknown",
+}
+"""The tone of each phase, unless it is `active`."""
+_ADVANCING: Final = frozenset({Phase.SHADOWING, Phase.PROGRESSING, Phase.PROMOTING})
+"""The phases in which a page can promise that the rollout continues."""
+_SERVES_ALL: Final = "serves all requests"
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +78,8 @@ def describe_ending(record: AttemptRecord, tiles: Sequence[GateTile]) -> Headlin
     title = f"{model} {ENDINGS.get(outcome, 'ended')}."
     if outcome not in FAILURES:
         return Headline("plain", title, [cause], statistics)
-    exposure = describe_exposure(record.ending, record.spec.to_dict() if record.spec else None)
+    peak, spec = record.ending.get("peakWeight"), record.spec.to_dict() if record.spec else None
+    exposure = "" if peak is None else describe_exposure(peak, spec)
     return Headline("bad", title, [cause, exposure], statistics)
 
 
@@ -93,260 +90,134 @@ def _explain_cause(
     gate, cause = get_param(cause, "gate"), add_model_names(cause, models)
     for one in tiles:
         if one.is_deciding and one.line.name == gate:
-            basis = " in a backtest" if one.status.get("fromBacktest") else ""
+            basis = " in a backtest" if one.status.from_backtest else ""
             text = f"Gate “{one.line.name}” proved harm{basis}. {one.sentence}"
             return text, hide_passwords(cause)
     return hide_passwords(cause), ""
 
 
-def describe_stopped(
-    view: RolloutView, record: AttemptRecord, tiles: Sequence[GateTile]
-) -> Headline:
-    """Describe a deployment while Sluice is stopped."""
-    details = ["The rest of this page shows the last saved status."]
-    if record.ending.get("outcome") in FAILURES:
-        ending = describe_ending(record, tiles)
-        details.insert(0, " ".join((ending.title, *ending.details[:1])))
-    return Headline("bad", STOPPED_TEXT if record.is_log_only else describe_stop(view), details)
-
-
 def describe_status(
-    snapshot: Snapshot, status: Status, record: AttemptRecord, tiles: Sequence[GateTile]
+    snapshot: Snapshot, summary: RolloutSummary, tiles: Sequence[GateTile]
 ) -> Headline:
-    """Describe the current state of a deployment. Its view has the phase that users see."""
-    view, wait, undo = snapshot.view, snapshot.wait, find_failed_undo(snapshot.body)
-    message = name_models(view, view["message"])
-    if view["message"] == PENDING_MESSAGE:
-        stall = find_condition(view, "Stalled")
-        stalled = [stall["message"]] if stall.get("status") else []
-        earlier = ["The rest of this page shows the status before it."] if status.attempt else []
-        return Headline("unknown", f"{PENDING_MESSAGE}.", [*stalled, *earlier])
-    if view.get("logOnly") and status.waiting is None:
-        tone, (title, *details) = describe_logs(view, wait, get_code(status.message))
-        return Headline(tone, title, details)
-    stable = _name(view, status.stable)
-    is_down = view["outage"] or (view["phase"] == DEGRADED and not view.get("logOnly"))
-    if is_down and status.phase is not Phase.TERMINATING:
-        return Headline("bad", f"The stable model {stable} is not serving requests.", [message])
-    if status.waiting is not None:
-        held, state = name_model(status.waiting.revision), wait.describe_clearance()
-        unmet = [capitalize(text.removeprefix(f"{name}: ")) for name, text in wait.unmet.items()]
-        traffic = "" if view.get("logOnly") else _describe_traffic(view, status)
-        return Headline("warn", f"{held} {state}. {traffic}".rstrip(), unmet)
-    if status.on_trial:
-        return _describe_trial(view, status, wait, message, tiles)
-    return (
-        Headline("warn", undo.sentence, [name_models(view, undo.attempt["cause"])])
-        if undo and not describe_overturned(view)
-        else _describe_other(view, status, describe_ending(record, tiles), tiles)
-    )
-
-
-def _describe_trial(
-    view: RolloutView, status: Status, wait: Wait, message: str, tiles: Sequence[GateTile]
-) -> Headline:
-    model, tone, message = _name(view, status.candidate), "active", wait.restate(message)
-    if wait.lead.kind == HoldKind.PREVIEW:
-        brief = get_param(status.message, "without_command")  # the page has a button
-        message = name_models(view, brief) or message
-    if wait.lead.kind == HoldKind.APPROVAL and status.pause is None:
-        tone, title, message = (
-            "warn",
-            f"{model} is waiting for approval at step {status.step + 1}.",
-            "",
-        )
-    elif status.pause or not wait.is_routine:
-        tone, title = "warn", f"{model} {wait.describe() or 'is paused'}."
-    elif status.going_back:
-        title = f"Going back to {model}."
-    elif status.phase is Phase.PREPARING:
-        title = f"{model} is starting."
-    else:
-        title = (
-            f"{model} is being {'promoted' if status.phase is Phase.PROMOTING else 'rolled out'}."
-        )
-    tone = "warn" if view["error"] else tone
-    is_held = wait.lead.kind == HoldKind.FINDING
-    is_waiting = wait.is_undecided and status.pause is None
+    """Lay out the summary of a deployment, with the evidence and the traffic behind it."""
+    status, ending = snapshot.status, snapshot.rollback
+    elsewhere = {f"problem: {snapshot.error}", *(one.summary for one in status.explanations)}
     lines = [
-        one.line for one in tiles if (one.concern if is_held else is_waiting and one.is_awaited)
+        one
+        for one in (*summary.faults, *summary.outcome, *summary.blockers)
+        if one and one not in elsewhere
     ]
-    tone = "warn" if any(one.remedy for one in lines) else tone
-    verb = "Gate" if is_held else "Waiting for gate"
-    title = f"{title} {_describe_traffic(view, status)}"
-    is_about_finding = get_code(status.message) in CONCERN_PAUSES
-    if is_about_finding and wait.lead.kind != HoldKind.FINDING:  # it is listed as another hold
-        return Headline(tone, title, (), message)
-    if wait.has_recent_loss and is_about_finding:  # only the message has the size of the loss
-        return Headline(tone, title, [message, "The figures below cover only mature labels."])
-    details = [f"{verb} “{one.name}”: {one.text}." for one in lines]
-    return Headline(tone, title, details or [message], message if details and is_held else "")
+    message, statistics = snapshot.name_models(snapshot.wait.restate(status.message)), ""
+    if ending and ending.code == "GateHarm" and snapshot.gates:
+        cause, statistics = _explain_cause(ending.cause, tiles, snapshot.model_names)
+        lines.append(cause)
+    elif snapshot.wait.has_recent_loss:  # only the message has the size of the loss
+        lines += (message, "The figures below cover only mature labels.")
+    elif snapshot.is_running:
+        lines += _list_waiting_gates(snapshot, tiles)
+        statistics = message if status.code in CONCERN_PAUSES else ""
+    lines += filter(None, [snapshot.describe_overturned(), _describe_past(snapshot)])
+    if not lines[1:] and status.phase != Phase.HEALTHY:
+        lines.append(message)
+    title, *details = dict.fromkeys(lines)
+    traffic = _describe_traffic(snapshot)
+    if not (_SERVES_ALL in traffic and _SERVES_ALL in title):
+        title = f"{title.removesuffix('.')}. {traffic}".rstrip()
+    return Headline(_choose_tone(snapshot, summary), title, details, statistics)
 
 
-def _describe_other(
-    view: RolloutView, status: Status, ending: Headline, tiles: Sequence[GateTile]
-) -> Headline:
-    message, traffic = name_models(view, view["message"]), _describe_traffic(view, status)
-    candidate = _name(view, status.candidate)
-    if status.retreat is not None and status.phase is Phase.ROLLING_BACK:
-        cause, statistics = _explain_cause(status.retreat.cause, tiles, view["modelNames"])
-        return Headline("bad", f"{candidate} is being rolled back. {traffic}", [cause], statistics)
-    if overturned := describe_overturned(view):
-        title = f"Late labels contradict the promotion of {_name(view, status.stable)}."
-        return Headline("bad", f"{title} {traffic}", [overturned])
-    was_removed = bool(status.history) and status.history[-1].outcome.value != "Promoted"
-    if was_removed and status.phase in {Phase.ROLLED_BACK, Phase.HEALTHY}:
-        if status.phase is Phase.HEALTHY:
-            return Headline("good", traffic, [" ".join((ending.title, *ending.details[:1]))])
-        tone = "warn" if status.history[-1].peak_weight else "plain"
-        return replace(ending, tone=tone, title=f"{ending.title} {traffic}")
-    tone, title = {
-        Phase.HEALTHY: ("good", f"{traffic} No rollout is in progress."),
-        Phase.BAKING: ("active", f"{_name(view, status.stable)} was promoted. {traffic}"),
-        Phase.ROLLED_BACK: ("warn", f"The model in the spec was rolled back. {traffic}"),
-        Phase.INITIALIZING: ("active", f"The first model, {candidate}, is starting."),
-        Phase.FAILED: ("bad", f"{candidate} failed to start. {traffic}"),
-        Phase.TERMINATING: ("plain", "The deployment is being deleted."),
-    }.get(status.phase, ("unknown", traffic))
-    is_plain = status.phase is Phase.HEALTHY and view["message"] == status.message
-    is_held = status.phase is Phase.HEALTHY and describe_held_change(view)  # the advice has it
-    if is_plain or is_held:
-        return Headline("warn" if is_held else tone, title)
-    return Headline("warn" if tone == "good" else tone, title, [message])
+def _describe_past(snapshot: Snapshot) -> str:
+    """Return what the summary omits about the last candidate that was removed."""
+    last = snapshot.last_attempt
+    if snapshot.phase == Phase.HEALTHY and last.outcome != Outcome.PROMOTED:
+        return snapshot.name_models(last.cause)
+    is_undone = snapshot.phase == Phase.ROLLED_BACK and last.outcome == Outcome.UNDONE
+    return f"{name_revision(last.revision)} had already been promoted." if is_undone else ""
 
 
-def _describe_traffic(view: RolloutView, status: Status) -> str:
+def _list_waiting_gates(snapshot: Snapshot, tiles: Sequence[GateTile]) -> Iterator[str]:
+    wait = snapshot.wait
+    for one in tiles:
+        if wait.lead.kind == HoldKind.FINDING and one.concern:
+            yield f"Gate “{one.line.name}”: {one.line.text}."
+        elif wait.is_undecided and one.is_awaited and not snapshot.status.pause:
+            yield f"Waiting for gate “{one.line.name}”: {one.line.text}."
+
+
+def _choose_tone(snapshot: Snapshot, summary: RolloutSummary) -> str:
+    tone = "bad" if summary.faults else _TONES.get(snapshot.phase, "active")
+    is_held = snapshot.held or snapshot.held_fields or not snapshot.wait.is_routine
+    has_problem = summary.blockers or any(one.remedy for one in summary.gates)
+    if tone in {"bad", "unknown"}:
+        return tone
+    if is_held or has_problem or snapshot.describe_failed_undo():
+        return "warn"
+    is_harmless = snapshot.rollback and not snapshot.rollback.peak_weight
+    return "plain" if snapshot.phase == Phase.ROLLED_BACK and is_harmless else tone
+
+
+def _describe_traffic(snapshot: Snapshot) -> str:
     """Describe the traffic that the router reports, which may differ from the desired traffic."""
-    if status.stable is None:
-        return "No model is serving."
-    if view["observed"] is None:
+    weights, names = snapshot.weights, snapshot.model_names
+    if not (snapshot.is_live and snapshot.status.stable) or snapshot.is_log_only or snapshot.outage:
+        return ""
+    if weights is None:
         return "The current traffic split is unknown."
-    weights, names = view["observed"]["weights"], view["modelNames"]
     if not weights:
         return "No model is serving."
     if len(weights) == 1:
-        return f"{names.get(*weights, *weights)} serves all requests."
+        return f"{names.get(*weights, *weights)} {_SERVES_ALL}."
     shares = [f"{names.get(name, name)} serves {weight}%" for name, weight in weights.items()]
     return f"{' and '.join(shares)} of the requests."
 
 
-def _name(view: RolloutView, revision: Revision | None) -> str:
-    return str(view["modelNames"].get(revision.name, revision.name)) if revision else ""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Advice:
-    """What to do next. At most one of `offer`, `link` and `words` is set."""
+    """The next action, with either a button or a command."""
 
     text: str = ""
-    offer: str = ""
-    """The key of a rollout action."""
-    link: str = ""
-    """`approval`, `sign-off`, `incident` or `cause`."""
-    words: tuple[str, ...] = ()
-    """A `sluice` command."""
-
-    def format_command(self, target: Target) -> str:
-        """Return the command line. `doctor` checks only clusters, so local mode shows its log."""
-        if self.words == _DIAGNOSE.words and not target.traits.runs_pods:
-            return choose_installation(target).format_monitor_check()
-        return target.format_command(*self.words)
-
-
-_DIAGNOSE: Final = Advice(text="To find the cause, run:", words=("doctor",))
+    button: str = ""
+    """The key of a rollout action, or `approval`, `sign-off`, `incident` or `cause`."""
+    command: str = ""
 
 
 def choose_advice(
-    snapshot: Snapshot, status: Status, tiles: Sequence[GateTile], alerts: Sequence[Finding]
+    target: Target, snapshot: Snapshot, action: NextAction | None, alerts: Sequence[Finding]
 ) -> Advice:
-    """Return the main action. Harm to clients comes before the progress of a rollout."""
-    view, wait = snapshot.view, snapshot.wait
-    if view["phase"] == STOPPED:
-        return Advice(text="To start it, run:", words=("up",))
-    if view["message"] == PENDING_MESSAGE:
-        return Advice(text="If this lasts, run:", words=_DIAGNOSE.words)
-    if view.get("logOnly") and (advice := advise_on_logs(view, wait)):
-        return Advice(text=f"Next, {advice}.")
-    if view["outage"] or view["error"] or status.phase is Phase.FAILED:
-        trace = trace_failures(view)
-        found = Advice(text=f"Next, {trace.text}:", words=(*trace.words,)) if trace else _DIAGNOSE
-        return Advice() if status.phase is Phase.TERMINATING else found
-    if status.follow_up and status.follow_up.overturned and not status.on_trial:
-        return Advice(offer="undo")
-    is_slow = snapshot.countdown.is_too_slow
-    usual = _advise_on_rollout(status, wait, tiles, is_calm=not (alerts or is_slow))
-    if is_slow and usual == Advice():
-        usual = Advice(text=f"{TOO_SLOW}.")
-    usual = _require_approval(view, usual)
-    if find_failed_undo(snapshot.body):
-        usual = Advice(text="Fix the cause, then repeat the undo.", offer="repeat-undo")
-    return Advice(link="incident") if any(one.topic is Topic.DEGRADED for one in alerts) else usual
-
-
-def _require_approval(view: RolloutView, advice: Advice) -> Advice:
-    if held := describe_held_change(view):
-        held += " To withdraw it, apply the earlier spec." if is_change_rejected(view) else ""
-        return Advice(text=held, link="approval")
-    return advice
-
-
-def _advise_on_rollout(
-    status: Status, wait: Wait, tiles: Sequence[GateTile], *, is_calm: bool
-) -> Advice:
-    if wait.unmet:
-        return Advice(link="approval")
-    if status.phase is Phase.ROLLED_BACK:
-        text = "The rollback is complete. Fix the cause before you roll out again."
-        return Advice(text=text, link="cause")
-    if not status.on_trial:
+    """Return the summary's action for a page, unless an alert reports more urgent harm."""
+    is_urgent = snapshot.outage or snapshot.error or snapshot.follow_up.overturned
+    if not is_urgent and any(one.topic is Topic.DEGRADED for one in alerts):
+        return Advice(button="incident")
+    has_gaps = any(one.wait and one.unjudged_columns for one in snapshot.gates)
+    is_doubtful = alerts or has_gaps or snapshot.wait.needs_user or snapshot.phase not in _ADVANCING
+    if action is None or (action is WAIT and is_doubtful):
         return Advice()
-    if remedy := wait.choose_remedy():
-        return _offer_remedy(remedy, status.deployment)
-    return _advise_on_gates(status, wait, tiles, is_calm=is_calm)
+    text, button = (
+        f"{capitalize(action.brief or action.text)}.",
+        action.button or _find_button(action.words),
+    )
+    if button == "diagnose":  # `doctor` checks only clusters, so local mode shows its log
+        check = (
+            target.format_command("doctor")
+            if target.traits.runs_pods
+            else choose_installation(target).format_monitor_check()
+        )
+        return Advice(text=f"{text} To find the cause, run:", command=check)
+    if any(one.text == action.text for one in snapshot.routes):  # the page lists the routes
+        return Advice()
+    if button is None:
+        return Advice(text=f"{text[:-1]}:", command=target.format_command(*action.words))
+    return Advice(text=text, button=button)
 
 
-def _offer_remedy(remedy: Remedy, name: str) -> Advice:
-    text = f"{remedy.text}."
-    return {
-        "approvals": Advice(text=text, link="approval"),
-        "backtest": Advice(text=text, words=("rollout", "backtest", name, "TABLE")),
-        "diagnose": Advice(text=f"{text} {_DIAGNOSE.text}", words=_DIAGNOSE.words),
-        "evidence": Advice(text=text),
-        "sign-off": Advice(text=text, link="sign-off"),
-    }.get(remedy.command, Advice(text=text, offer=remedy.command))
-
-
-def _advise_on_gates(
-    status: Status, wait: Wait, tiles: Sequence[GateTile], *, is_calm: bool
-) -> Advice:
-    remedy = next((one.line.remedy for one in tiles if one.line.remedy), "")
-    fix = remedy and f"To get a verdict, {remedy}."
-    is_suspected = suspects_harm((one.status for one in tiles), status.accepted)
-    if wait.has_timed_out and is_suspected:
-        text = "A gate suspects harm. Submit more labels, accept the risk, or abort the rollout."
-        return Advice(text=text)
-    if wait.has_timed_out:
-        return Advice(text=fix or "Resume to give the gates more time, or abort.", offer="resume")
-    if not (wait.is_routine or is_suspected):
-        return Advice(text=fix or f"{wait.lead.remedy}.")
-    is_calm &= not wait.needs_user
-    return Advice(text=fix or (_describe_wait(status, wait, tiles) if is_calm else ""))
-
-
-def _describe_wait(status: Status, wait: Wait, tiles: Sequence[GateTile]) -> str:
-    """Promise progress only while every awaited gate is counting."""
-    waits = [one.status for one in tiles if "wait" in one.status]
-    if any(one["wait"].get("code") == "LivePairs" for one in waits):
-        batch = " or score a batch" * all(map(needs_labels, waits))
-        return f"Send requests{batch}. No labels are needed."
-    if count_unfinished_reviews(one.status for one in tiles):
-        return "The review is not finished."
-    if empty := [one for one in waits if not one["wait"]["samples"]]:
-        labels = ", and submit their labels with `sluice ledger label FILE`"
-        if all(map(needs_labels, empty)):
-            return f"Make sure that clients send requests or batches{labels}."
-        return f"Make sure that clients send requests{labels * any(map(needs_labels, empty))}."
-    if lacks_labels(wait.status) or suspects_harm((one.status for one in tiles), status.accepted):
-        return "Submit more labels with `sluice ledger label FILE`."
-    is_open = status.phase is Phase.PREPARING or any(one.get("unjudgedColumns") for one in waits)
-    return "" if is_open else "No action is needed. The rollout continues automatically."
+def _find_button(words: Sequence[str]) -> str | None:
+    """Return the button that replaces a command, "" if the page itself does, or else None."""
+    match words:
+        case ["rollout", "undo", _, "--force"]:
+            return "repeat-undo"
+        case ["rollout", verb, *_]:
+            return verb if verb in COMMANDS else {"explain": "cause", "get": ""}.get(verb)
+        case [first, *_]:
+            return {"approvals": "approval", "approve": "sign-off", "monitor": ""}.get(first)
+        case _:
+            return ""

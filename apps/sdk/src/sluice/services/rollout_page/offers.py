@@ -10,6 +10,7 @@ from typing import Final
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.holds import Forbids, Hold, HoldKind
 from sluice_core.api.load import parse
+from sluice_core.api.status import GateStatus
 from sluice_core.api.v1alpha1 import GateRole, Spec
 from sluice_core.errors import SpecError
 from sluice_core.phase import Phase
@@ -35,8 +36,8 @@ from sluice.services.rollouts.actions import (
     reject_repeated_undo,
     submit_action,
 )
-from sluice.services.rollouts.failed_undo import find_failed_undo
 from sluice.services.rollouts.log_only import EFFECTS
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.status import open_rollouts
 
 MAX_REASON: Final = 1024
@@ -109,7 +110,7 @@ class Offer:
     model: str
     effect: str
     """What the action will do."""
-    unproven: Sequence[Object] = ()
+    unproven: Sequence[GateStatus] = ()
     """The gates that the action bypasses, as the status shows them."""
     holds: Sequence[Hold] = ()
     """The holds that the action releases."""
@@ -144,30 +145,30 @@ def list_offers(target: Target, body: Object) -> list[Offer]:
 
 def _list_possible(target: Target, body: Object) -> Iterator[Offer]:
     """Yield the actions that the controller's own rule accepts. No record is read."""
-    status, spec = parse_status(body), None
+    status, spec, snapshot = parse_status(body), None, Snapshot(body=body)
     with suppress(SpecError):
         spec = require_quality(apply_defaults(read_spec(body)))
     for key, command in COMMANDS.items():
         revision = choose_revision(status, spec, command.verb)
-        is_possible = _check_holds(body, status, command.verb)
+        is_possible = _check_holds(snapshot, status, command.verb)
         if key == "repeat-undo":
-            is_possible = find_failed_undo(body) is not None
+            is_possible = bool(snapshot.describe_failed_undo())
         if is_possible is None:
             is_possible = _is_possible(target, spec, status, command.verb, revision)
         if revision and is_possible:
-            yield _build_offer(body, spec, status, key, revision)
+            yield _build_offer(snapshot, spec, status, key, revision)
 
 
-def _check_holds(body: Object, status: Status, verb: ActionVerb) -> bool | None:
+def _check_holds(snapshot: Snapshot, status: Status, verb: ActionVerb) -> bool | None:
     """Return whether the holds allow an action, or None if they leave it to the action's rule."""
-    governance = (body.get("status") or {}).get("governance", {})
-    if verb is ActionVerb.ACCEPT and governance.get("tradeOff", {}).get("state") == "Waiting":
+    trade_off = snapshot.governance.trade_off
+    if verb is ActionVerb.ACCEPT and trade_off and trade_off.state == "Waiting":
         return False
     if verb in {ActionVerb.ACCEPT, ActionVerb.RESUME}:
         if _list_released(status, verb):
             return True
         is_suspended = any(one.kind == HoldKind.SUSPENDED for one in status.holds)
-        return not is_suspended and _check_concerns(body, status, verb)
+        return not is_suspended and _check_concerns(snapshot, status, verb)
     firm = (one for one in status.holds if verb not in one.actions and one.kind not in _DELAYS)
     is_full = verb is ActionVerb.PROMOTE_FULL
     is_held = any(is_full or one.forbids == Forbids.ADVANCE for one in firm)
@@ -178,7 +179,7 @@ def _list_released(status: Status, verb: ActionVerb) -> list[Hold]:
     return [one for one in status.holds if verb in one.actions and one.kind not in _DELAYS]
 
 
-def _check_concerns(body: Object, status: Status, verb: ActionVerb) -> bool | None:
+def _check_concerns(snapshot: Snapshot, status: Status, verb: ActionVerb) -> bool | None:
     """Return whether the concerns allow an action, or None if it does not depend on them.
 
     The controller's rule needs the gates' evidence for this, which only the record has.
@@ -188,19 +189,19 @@ def _check_concerns(body: Object, status: Status, verb: ActionVerb) -> bool | No
         return False if verb is ActionVerb.RESUME and is_held else None
     if status.follow_up and not status.on_trial:
         return bool(status.follow_up.overturned)
-    return is_held or bool(status.pause and _list_concerned(body, status))
+    return is_held or bool(status.pause and _list_concerned(snapshot))
 
 
-def _list_concerned(body: Object, status: Status) -> list[Object]:
+def _list_concerned(snapshot: Snapshot) -> list[GateStatus]:
     """Return the gates whose findings an acceptance covers. Suspicions count only on their own."""
     gates = [
         gate
-        for gate in body["status"].get("gates", ())
-        if gate["role"] != GateRole.OBSERVE
-        and (gate.get("concern") or gate["verdict"] == Verdict.HARM)
-        and f"{gate['name']}/{gate.get('concern')}" not in status.accepted
+        for gate in snapshot.status.gates
+        if gate.role != GateRole.OBSERVE
+        and (gate.concern or gate.verdict == Verdict.HARM)
+        and f"{gate.name}/{gate.concern}" not in snapshot.status.accepted
     ]
-    return [gate for gate in gates if gate.get("concern") != Concern.SUSPECTED] or gates
+    return [gate for gate in gates if gate.concern != Concern.SUSPECTED] or gates
 
 
 def _is_possible(
@@ -221,14 +222,16 @@ def _is_possible(
     return result is not None and all(event.reason != "ActionIgnored" for event in result.events)
 
 
-def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revision: str) -> Offer:
+def _build_offer(
+    snapshot: Snapshot, spec: Spec | None, status: Status, key: str, revision: str
+) -> Offer:
     verb, plan = COMMANDS[key].verb, spec.strategy.plan if spec else ()
     holds = _list_released(status, verb)
     is_approval = status.step < len(plan) and plan[status.step].approval is not None
     is_approval &= not any(one.kind in _EVIDENCE for one in holds)
-    gates = body["status"].get("gates", ()) if verb in _BYPASSES else ()
+    gates: Sequence[GateStatus] = snapshot.status.gates if verb in _BYPASSES else ()
     if verb is ActionVerb.ACCEPT:
-        gates = _list_concerned(body, status)
+        gates = _list_concerned(snapshot)
     model = name_models(status).get(revision, revision)
     return Offer(
         key=key,
@@ -240,10 +243,10 @@ def _build_offer(body: Object, spec: Spec | None, status: Status, key: str, revi
         ),
         model=model,
         effect=_describe_effect(verb, spec, status, model),
-        unproven=[gate for gate in gates if gate["verdict"] != "Safe"],
+        unproven=[gate for gate in gates if gate.verdict != "Safe"],
         holds=holds,
         needs_reason=verb in _BYPASSES and not (verb is ActionVerb.PROMOTE and is_approval),
-        token=_build_token(body, status),
+        token=_build_token(snapshot.body, status),
     )
 
 

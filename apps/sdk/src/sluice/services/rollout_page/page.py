@@ -10,11 +10,11 @@ from typing import Final
 
 from sluice_core.api.defaults import apply_defaults
 from sluice_core.api.incident import IncidentState
+from sluice_core.api.status import AttemptStatus
 from sluice_core.errors import SpecError
-from sluice_core.model_name import format_model
+from sluice_core.model_name import EXTERNAL_PREFIX
 from sluice_judge.explain.result import Explanation
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import Object
 from sluice_operator.controller.model_names import add_model_names
 from sluice_operator.controller.monitor_states import MONITOR_OK
 from sluice_operator.controller.restore import parse_status
@@ -42,7 +42,6 @@ from sluice.services.rollout_page.headline import (
     choose_advice,
     describe_ending,
     describe_status,
-    describe_stopped,
 )
 from sluice.services.rollout_page.offers import Offer, list_offers, read_spec
 from sluice.services.rollout_page.record import (
@@ -55,18 +54,17 @@ from sluice.services.rollout_page.record import (
 from sluice.services.rollout_page.steps import StepRow, list_steps
 from sluice.services.rollout_page.tiles import GateTile, build_tiles, list_final_gates
 from sluice.services.rollouts.gate_line import fold_gates, is_starting
-from sluice.services.rollouts.phrases import describe_preview
 from sluice.services.rollouts.routes import Route
-from sluice.services.rollouts.status import STOPPED, Snapshot, build_current_view, open_rollouts
-from sluice.services.rollouts.undos import find_undos
-from sluice.services.rollouts.view import (
+from sluice.services.rollouts.snapshot import Snapshot
+from sluice.services.rollouts.status import open_rollouts, take_snapshot
+from sluice.services.rollouts.summary import (
+    Note,
     RevisionRow,
-    RolloutView,
-    find_condition,
-    find_explanation,
     list_notes,
     list_revision_rows,
+    summarize_rollout,
 )
+from sluice.services.rollouts.undos import find_undos, read_history
 
 _TONES: Final = {
     **dict.fromkeys(
@@ -101,7 +99,7 @@ class AttemptPage:
     @property
     def main_tile(self) -> GateTile | None:
         """The gate whose chart leads the page: a finding, or else the most relevant comparison."""
-        drawn = [one for one in self.tiles if one.chart and one.status.get("estimate") is not None]
+        drawn = [one for one in self.tiles if one.chart and one.status.estimate is not None]
         findings = (one for one in drawn if one.is_deciding or one.concern)
         comparisons = (one for one in drawn if one.compares and not one.is_quiet)
         awaited = (one for one in drawn if one.is_awaited)
@@ -119,7 +117,7 @@ class AttemptPage:
 class RolloutPage:
     """The rollout screen, for the current attempt or an earlier one."""
 
-    view: RolloutView
+    snapshot: Snapshot
     headline: Headline
     advice: Advice
     alerts: Sequence[Finding]
@@ -131,10 +129,10 @@ class RolloutPage:
     is_current: bool
     offers: Sequence[Offer]
     revisions: Sequence[RevisionRow]
-    notes: Sequence[tuple[str, Plain]]
-    history: Sequence[Plain]
+    notes: Sequence[Note]
+    history: Sequence[AttemptStatus]
     """The finished attempts, newest first."""
-    last_rollback: Plain | None
+    last_rollback: AttemptStatus | None
     """The previous attempt, if it was rolled back and the current one is still running."""
     why: Explanation | None = None
     """Where the candidate was worse."""
@@ -183,54 +181,44 @@ def read_rollout_page(target: Target, name: str, attempt: int = 0) -> RolloutPag
     """
     rollouts = open_rollouts(target)
     body = rollouts.find(name)
-    status, view = parse_status(body), build_current_view(target, body)
-    record = _read_attempt(rollouts, body, view, attempt or status.attempt)
+    status, snapshot = parse_status(body), take_snapshot(target, body)
+    record = _read_attempt(rollouts, snapshot, attempt or status.attempt)
     refine_record(record)
-    undos = find_undos(rollouts, body)
+    undos = find_undos(rollouts, snapshot)
     if (undo := undos.get(record.number, {})).get("outcome") in FAILURES:
         record.ending = {**record.ending, **undo}
-    is_current, snapshot = record.number == status.attempt, Snapshot(body=body, view=view)
+    is_current, summary = record.number == status.attempt, summarize_rollout(snapshot)
     if is_current:
-        page = _build_current(body, status, record, is_stopped=view["phase"] == STOPPED)
-        headline = (
-            describe_stopped(view, record, page.tiles)
-            if view["phase"] == STOPPED
-            else describe_status(snapshot, status, record, page.tiles)
-        )
+        page = _build_current(snapshot, status, record)
+        headline = describe_status(snapshot, summary, page.tiles)
     else:
         page = build_attempt_page(record)
         headline = describe_ending(record, page.tiles)
-    history = [
-        past
-        | undos.get(past["attempt"], {})
-        | {"model": view["modelNames"].get(past["revision"]) or format_model(past["uri"])}
-        for past in {one["attempt"]: one for one in view.get("history", ())}.values()
-    ][::-1]
-    was_rejected = bool(history) and history[0]["outcome"] in FAILURES
-    is_later = was_rejected and is_current and history[0]["attempt"] != record.number
-    is_live = is_current and view["phase"] != STOPPED
-    alerts = _list_alerts(rollouts, body, view) if is_live else []
-    is_alarm = is_live and find_condition(view, MONITOR_OK).get("reason") == "Alarm"
-    if is_live:
-        more = (describe_preview(body), *snapshot.wait.list_details())
-        headline = replace(headline, details=[*headline.details, *filter(None, more)])
+    history = [*{one.number: one for one in read_history(snapshot, undos)}.values()][::-1]
+    was_rejected = bool(history) and history[0].outcome in FAILURES
+    is_later = was_rejected and is_current and history[0].number != record.number
+    is_live = is_current and snapshot.is_running
+    alerts = _list_alerts(rollouts, snapshot) if is_live else []
+    is_alarm = is_live and snapshot.find_condition(MONITOR_OK).reason == "Alarm"
     return RolloutPage(
-        view=view,
+        snapshot=snapshot,
         headline=replace(headline, tone="plain")
         if (alerts or is_alarm) and headline.tone == "good"
         else headline,
-        advice=choose_advice(snapshot, status, page.tiles, alerts) if is_current else Advice(),
+        advice=choose_advice(target, snapshot, summary.action, alerts) if is_current else Advice(),
         alerts=alerts,
         routes=snapshot.routes if is_live else (),
-        estimate=snapshot.countdown.describe_estimate() if is_live else "",
-        timeout=snapshot.countdown.describe_timeout() if is_live else "",
+        estimate=summary.estimate if is_current else "",
+        timeout=summary.timeout if is_current else "",
         attempt=page,
         is_current=is_current,
         offers=list_offers(target, body) if is_current else (),
-        revisions=list_revision_rows(view) if is_current and not view.get("logOnly") else (),
-        notes=_list_notes(body, view) if "conditions" in view else (),
+        revisions=list_revision_rows(snapshot) if is_current else (),
+        notes=_list_notes(snapshot),
         history=history,
-        why=find_explanation(body, _find_explained(status, undos) if is_current else record.number),
+        why=snapshot.find_explanation(
+            _find_explained(status, undos) if is_current else record.number
+        ),
         last_rollback=history[0] if is_later and not record.is_log_only else None,
     )
 
@@ -244,20 +232,20 @@ def _find_explained(status: Status, undos: Mapping[int, Mapping[str, str]]) -> i
     return status.attempt
 
 
-def _list_notes(body: Object, view: RolloutView) -> list[tuple[str, Plain]]:
+def _list_notes(snapshot: Snapshot) -> list[Note]:
     """Omit what the gates could not judge while the candidate is still starting."""
     early = {"NoLabels", "NoQualityData", "NoSkewData", "TooFewRows"}
-    hidden = early if is_starting(body.get("status") or {}) else set()
-    return [(label, one) for label, one in list_notes(view) if one["reason"] not in hidden]
+    hidden = early if is_starting(snapshot.status) else set()
+    return [one for one in list_notes(snapshot, snapshot.message) if one.reason not in hidden]
 
 
-def _list_alerts(rollouts: Rollouts, body: Object, view: RolloutView) -> list[Finding]:
-    found = [one for one in Inspection(body).check_conditions() if one.topic is Topic.CAPACITY]
-    if not find_condition(view, MONITOR_OK).get("status", True):
+def _list_alerts(rollouts: Rollouts, snapshot: Snapshot) -> list[Finding]:
+    found = [one for one in Inspection(snapshot).check_conditions() if one.topic is Topic.CAPACITY]
+    if (monitor := snapshot.find_condition(MONITOR_OK)).type and not monitor.is_true:
         with suppress(SluiceError):  # rollout actions must work without access to incidents
             found += [
                 describe_incident(one, rollouts.namespace)
-                for one in read_incidents(rollouts, view["name"])[0]
+                for one in read_incidents(rollouts, snapshot.name)[0]
                 if one.status.state is not IncidentState.CLOSED
             ]
     return sorted((one for one in found if one.topic <= Topic.CAPACITY), key=lambda one: one.topic)
@@ -270,45 +258,46 @@ def read_attempt(target: Target, name: str, attempt: int) -> AttemptRecord:
         SpecError: The deployment or the attempt does not exist.
     """
     rollouts = open_rollouts(target)
-    body = rollouts.find(name)
-    return _read_attempt(rollouts, body, build_current_view(target, body), attempt)
+    return _read_attempt(rollouts, Snapshot(body=rollouts.find(name)), attempt)
 
 
-def _read_attempt(
-    rollouts: Rollouts, body: Object, view: RolloutView, number: int
-) -> AttemptRecord:
+def _read_attempt(rollouts: Rollouts, snapshot: Snapshot, number: int) -> AttemptRecord:
     """Read a record, and complete it from the deployment's status, which is written first."""
-    name, latest = view["name"], view.get("attempt", 0)
+    name, status, latest = snapshot.name, snapshot.status, snapshot.status.attempt
     if not 0 <= number <= latest:
         raise SpecError(
             f"{name}: there is no attempt {number}; the latest is {latest}", code="AttemptNotFound"
         )
     record = read_record(rollouts, name, number) if number else AttemptRecord(name=name, number=0)
     is_missing = number and not record.candidate and not record.notes
-    record.models |= view["modelNames"]
-    for past in (one for one in view.get("history", ()) if one["attempt"] == number):
-        stored = next(one for one in body["status"]["history"] if one["number"] == number)
-        record.candidate = past["revision"]
-        record.ending = past | {"cause": restore_message(past["cause"], stored)}
+    record.models |= snapshot.model_names
+    for past in (one for one in status.history if one.number == number):
+        stored, record.candidate = (
+            past.model_dump(by_alias=True, exclude_defaults=True),
+            past.revision.name,
+        )
+        record.ending = {
+            "outcome": past.outcome,
+            "cause": restore_message(past.cause, stored),
+            "peakWeight": past.peak_weight,
+            "isLogged": past.revision.uri.startswith(EXTERNAL_PREFIX),
+        }
     if is_missing and (record.ending or number < latest):
         record.notes.append(
             f"Attempt {number} has no record. `spec.revisionHistoryLimit` sets how many are kept."
         )
-    if number == latest and view["candidate"] and view["stable"]:
-        record.candidate, record.stable = view["candidate"], view["stable"]
+    if number == latest and status.candidate and status.stable:
+        record.candidate, record.stable = status.candidate.name, status.stable.name
     if record.spec is None and number == latest:  # This lacks templates and built-in gates.
         with suppress(SpecError):
-            record.spec = require_quality(apply_defaults(read_spec(body)))
+            record.spec = require_quality(apply_defaults(read_spec(snapshot.body)))
     return record
 
 
-def _build_current(
-    body: Object, status: Status, record: AttemptRecord, *, is_stopped: bool
-) -> AttemptPage:
-    saved = body.get("status") or {}
-    gates = saved.get("gates")
+def _build_current(snapshot: Snapshot, status: Status, record: AttemptRecord) -> AttemptPage:
+    saved, is_stopped = snapshot.status, not snapshot.is_running
     awaited = find_awaited_gates(record.spec, status) if record.spec and status.attempt else ()
-    shown = gates or list(list_final_gates(record))
+    shown = saved.gates or list(list_final_gates(record))
     is_in_step = status.phase.value in {"Shadowing", "Progressing"} and not is_stopped
     tiles = build_tiles(record, shown, awaited if is_in_step else (), saved)
     page = _assemble(record, status, tiles)

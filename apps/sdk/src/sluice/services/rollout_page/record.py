@@ -94,7 +94,7 @@ class AttemptRecord:
     states: Mapping[str, GateState] = field(default_factory=dict)
     """The last saved evidence of each gate."""
     ending: Plain = field(default_factory=dict)
-    """The fields `outcome`, `cause` and `endedAt`, once the attempt has ended."""
+    """`outcome` and `cause`, once it has ended. A status adds `peakWeight` and `isLogged`."""
     series: Series = field(default_factory=Series)
     journals: list[str] = field(default_factory=list)
     """The readable journal pages, oldest first."""
@@ -113,7 +113,7 @@ class AttemptRecord:
     @property
     def is_log_only(self) -> bool:
         """Whether the attempt moved no traffic, and ended with a recommendation."""
-        return "recommendation" in self.ending or bool(self.spec and self.spec.is_external)
+        return bool(self.ending.get("isLogged") or (self.spec and self.spec.is_external))
 
     @property
     def overturned(self) -> str:
@@ -142,8 +142,8 @@ def read_record(rollouts: Rollouts, name: str, number: int) -> AttemptRecord:
     record.candidate, record.stable = spec.get("revision", ""), spec.get("stable", "")
     record.models = {record.candidate: spec.get("model") or spec.get("uri", "")}
     if status.get("outcome"):
-        record.ending = {key: status.get(key, "") for key in ("outcome", "endedAt")}
-        record.ending["cause"] = restore_message(status.get("cause", ""), status)
+        cause = restore_message(status.get("cause", ""), status)
+        record.ending = {"outcome": status["outcome"], "cause": cause}
     with _note_damage(record, "The list of decisions"):
         _add_decisions(record, status.get("decisions", ()))
     if omitted := status.get("omitted"):
@@ -279,8 +279,7 @@ def build_record(
         states=_read_states(checkpoint) if latest.recorded else latest.decision.status.gates,
     )
     for past in (one for one in replay[-1].decision.status.history if one.number == number):
-        ended_at = past.ended_at.isoformat()
-        record.ending = {"outcome": past.outcome.value, "cause": past.cause, "endedAt": ended_at}
+        record.ending = {"outcome": past.outcome.value, "cause": past.cause}
     _add_decisions(record, [_to_entry(one) for one in replay if changed_anything(one)])
     for one in (*replay[:: len(replay) // MAX_REPORT_POINTS + 1], judging[-1]):
         record.series.add_pass(one)

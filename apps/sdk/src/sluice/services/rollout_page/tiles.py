@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from sluice_core.api.metric import METRICS, RATIO_BY_CONSTANT, get_baseline
+from sluice_core.api.status import GateStatus, ModelDeploymentStatus
 from sluice_core.api.v1alpha1 import Comparison, Gate, GateRole, Metric
 from sluice_judge.gates import build_hypotheses
 from sluice_judge.pairs.findings import list_pair_figures
@@ -21,11 +22,15 @@ from sluice_ui.formats import format_number, format_percent
 from sluice.services.history.outcome import describe_proven_harm
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollout_page import charts
-from sluice.services.rollout_page.record import AttemptRecord, Plain
+from sluice.services.rollout_page.record import AttemptRecord
 from sluice.services.rollout_page.series import GatePoint
-from sluice.services.rollouts.gate_line import GateLine, describe_gate
+from sluice.services.rollouts.gate_line import (
+    SHARE_METRICS,
+    GateLine,
+    describe_concern,
+    describe_gate,
+)
 from sluice.services.rollouts.hypotheses import describe_goal, describe_harm
-from sluice.services.rollouts.view import SHARE_METRICS, describe_concern
 
 MAX_FIGURES: Final = 6
 """Of many classes, those that lose the most recall are shown."""
@@ -64,7 +69,7 @@ class SegmentTile:
 class GateTile:
     """One gate. Its definition is unknown if neither the record nor the spec has it."""
 
-    status: Plain
+    status: GateStatus
     """The gate as a ModelDeployment's status shows it."""
     line: GateLine
     sentence: str = ""
@@ -86,13 +91,13 @@ class GateTile:
     @property
     def baseline(self) -> str:
         """The label of the model that the gate compares the candidate with."""
-        return get_baseline(self.status["name"]).removeprefix("the ")
+        return get_baseline(self.status.name).removeprefix("the ")
 
     @property
     def is_deciding(self) -> bool:
         """Whether the gate has proven harm, and that causes a rollback."""
-        is_enforced = self.status.get("role") != GateRole.OBSERVE
-        return self.status["verdict"] == "Harm" and is_enforced and not self.concern
+        is_enforced = self.status.role != GateRole.OBSERVE
+        return self.status.verdict == "Harm" and is_enforced and not self.concern
 
     @property
     def is_quiet(self) -> bool:
@@ -102,22 +107,22 @@ class GateTile:
     @property
     def is_notable(self) -> bool:
         """Whether the gate explains the state of the rollout, or has a problem."""
-        has_warning = self.status.get("warningCode") or self.status.get("unjudgedColumns")
+        has_warning = self.status.warning_code or self.status.unjudged_columns
         return bool(self.is_awaited or has_warning or self.line.tone in {"bad", "warn"})
 
 
 def build_tiles(
     record: AttemptRecord,
-    gates: Sequence[Plain],
+    gates: Sequence[GateStatus],
     awaited: Collection[str] = (),
-    status: Plain | None = None,
+    status: ModelDeploymentStatus | None = None,
 ) -> list[GateTile]:
     """Return the tiles for gates in the format of a status, with the deciding ones first."""
     defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
     marks = charts.list_marks(record)
     tiles = [
-        _build_tile(record, defined[shown["name"]], shown, marks, status)
-        if shown["name"] in defined
+        _build_tile(record, defined[shown.name], shown, marks, status)
+        if shown.name in defined
         else GateTile(
             status=shown, line=describe_gate(shown, status), facts=_list_facts(shown, None)
         )
@@ -126,8 +131,8 @@ def build_tiles(
     tiles = [
         replace(
             one,
-            is_awaited=one.status["name"] in awaited and one.status["verdict"] != "Safe",
-            concern=describe_concern(one.status, (status or {}).get("accepted", ())),
+            is_awaited=one.status.name in awaited and one.status.verdict != "Safe",
+            concern=describe_concern(one.status, status.accepted if status else ()),
         )
         for one in tiles
     ]
@@ -139,15 +144,15 @@ def build_tiles(
             not one.is_deciding,
             not one.concern,
             not one.is_awaited,
-            one.status["verdict"] != "Harm",
-            one.status.get("role") != GateRole.OBJECTIVE,
-            one.status["name"] not in required,
-            not one.status.get("samples"),
+            one.status.verdict != "Harm",
+            one.status.role != GateRole.OBJECTIVE,
+            one.status.name not in required,
+            not one.status.samples,
         ),
     )
 
 
-def list_final_gates(record: AttemptRecord) -> Iterator[Plain]:
+def list_final_gates(record: AttemptRecord) -> Iterator[GateStatus]:
     """Yield each gate's last recorded evidence, in the format of a status."""
     decided = {gate["name"]: (one.at, gate) for one in record.decisions for gate in one.gates}
     defined = {gate.name: gate for gate in record.spec.gates} if record.spec else {}
@@ -156,16 +161,19 @@ def list_final_gates(record: AttemptRecord) -> Iterator[Plain]:
         saved = gate_to_dict(gate, state) if gate else {}
         at, last = decided.get(name, (None, saved))
         is_newer = state is not None and state.seen_at and at and state.seen_at >= at
-        if saved and (is_newer or saved.get("eHarm") == last.get("eHarm")):
-            yield saved
-        else:  # the next attempt started before the evidence was saved
-            yield {key: saved[key] for key in ("role", "metric", "concern") if key in saved} | dict(
-                last
-            )
+        if not (saved and (is_newer or saved.get("eHarm") == last.get("eHarm"))):
+            # the next attempt started before the evidence was saved
+            kept = {key: saved[key] for key in ("role", "metric", "concern") if key in saved}
+            saved = {**kept, **last}
+        yield GateStatus.model_validate(saved)
 
 
 def _build_tile(
-    record: AttemptRecord, gate: Gate, shown: Plain, marks: list[Rule], status: Plain | None
+    record: AttemptRecord,
+    gate: Gate,
+    shown: GateStatus,
+    marks: list[Rule],
+    status: ModelDeploymentStatus | None,
 ) -> GateTile:
     state = record.states.get(gate.name) or GateState(test=build_hypotheses(gate))
     if state.seen_at and not state.error:
@@ -189,7 +197,7 @@ def _build_tile(
         facts=_list_facts(shown, unit),
         segments=list(_build_segments(gate, shown, segment, points, marks)),
     )
-    if not shown.get("samples", 1) or "eHarm" not in shown:
+    if not shown.samples or shown.e_harm is None or shown.e_safe is None:
         return tile
     colour = "good" if tile.line.tone == "good" else "muted"
     more = (
@@ -198,15 +206,15 @@ def _build_tile(
     )
     kind = "Overall evidence" if tile.segments else "Evidence"
     bars = [
-        EvidenceBar(label=f"{kind} of harm", value=shown["eHarm"], needed=harm, colour="bad"),
-        EvidenceBar(label=f"{kind} of safety", value=shown["eSafe"], needed=safety, colour=colour),
+        EvidenceBar(label=f"{kind} of harm", value=shown.e_harm, needed=harm, colour="bad"),
+        EvidenceBar(label=f"{kind} of safety", value=shown.e_safe, needed=safety, colour=colour),
     ]
     if gate.metric is Metric.PREDICTED_TOTAL:  # it has no test of harm
         del bars[0]
     if of_segments := [one.bar for one in tile.segments if one.bar]:
         worst = max(of_segments, key=lambda bar: bar.value)
         bars.insert(0, replace(worst, label="Evidence of harm in the worst segment"))
-    if shown.get("fromBacktest"):  # it has no course over time
+    if shown.from_backtest:  # it has no course over time
         return replace(tile, bars=bars)
     chart = charts.draw_estimate(unit, points, marks)
     if gate.comparison is Comparison.RELATIVE and METRICS[gate.metric].predicate:
@@ -220,8 +228,8 @@ def _build_tile(
     )
 
 
-def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
-    verdict = shown["verdict"]
+def _describe_verdict(gate: Gate, state: GateState, shown: GateStatus) -> str:
+    verdict = shown.verdict
     if verdict == "Harm":
         harm = describe_harm(gate, is_brief=True)
         if state.evidence.verdict == verdict:
@@ -229,24 +237,24 @@ def _describe_verdict(gate: Gate, state: GateState, shown: Plain) -> str:
         elif supports_segments(gate) and gate.by != ():  # only saved evidence has the segments
             harm += ", overall or in a segment"
         return f"The candidate {harm}."
-    if verdict == "Safe" and not ("wait" in shown or shown.get("concern")):
+    if verdict == "Safe" and not (shown.wait or shown.concern):
         return f"The candidate {describe_goal(gate, state)}."
-    if "wait" in shown:
+    if shown.wait:
         return f"This step must prove that the candidate {describe_goal(gate, state)}."
     return f"It is not proven that the candidate {describe_goal(gate, state)}."
 
 
-def _explain_estimate(gate: Gate, state: GateState, shown: Plain) -> str:
+def _explain_estimate(gate: Gate, state: GateState, shown: GateStatus) -> str:
     if state.evidence.paired and state.evidence.paired.tally.matches_flags:
         baseline = get_baseline(gate.name).capitalize()
         return f"{baseline}'s threshold is moved here, so that both models flag as many rows."
-    wait = shown.get("wait", {})
-    if wait.get("progress", 0) >= 1 and wait["samples"] < wait["minSamples"]:
+    wait = shown.wait
+    if wait and (wait.progress or 0) >= 1 and wait.samples < wait.min_samples:
         return "Good bounds are not enough: the step also needs its minimum number of samples."
     is_by_bin = gate.metric is Metric.FEATURE_DRIFT or (
         gate.metric is Metric.PREDICTION_SHIFT and gate.comparison is Comparison.RELATIVE
     )
-    if not is_by_bin or shown.get("estimate") != 0 or shown["verdict"] == "Harm":
+    if not is_by_bin or shown.estimate != 0 or shown.verdict == "Harm":
         return ""
     return (
         "The estimate describes a single class or bin, which is still empty for the candidate."
@@ -261,17 +269,17 @@ def _format_briefly(value: float, style: Callable[[float], str]) -> str:
     return style(round(value, 4) or round(float(f"{value:.1g}"), 6))
 
 
-def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]:
-    title = "Samples in the backtest" if shown.get("fromBacktest") else "Samples in all steps"
-    facts = [(title, format_number(shown["samples"]))] if "samples" in shown else []
-    if not shown.get("samples", 1):
+def _list_facts(shown: GateStatus, unit: charts.Unit | None) -> list[tuple[str, str]]:
+    title = "Samples in the backtest" if shown.from_backtest else "Samples in all steps"
+    facts = [(title, format_number(shown.samples))]
+    if not shown.samples:
         return facts
     style = unit.format if unit else format_number
     estimate, lower, upper = (
-        None if shown.get(key) is None else _format_briefly(shown[key], style)
-        for key in ("estimate", "lower", "upper")
+        None if value is None else _format_briefly(value, style)
+        for value in (shown.estimate, shown.lower, shown.upper)
     )
-    if (shown.get("metric"), shown.get("scale")) == (Metric.ACCURACY, "Difference"):
+    if (shown.metric, shown.scale) == (Metric.ACCURACY, "Difference"):
         estimate, lower, upper = (
             one and one.replace("%", " points") for one in (estimate, lower, upper)
         )
@@ -284,28 +292,26 @@ def _list_facts(shown: Plain, unit: charts.Unit | None) -> list[tuple[str, str]]
 
 
 def _build_segments(
-    gate: Gate, shown: Plain, needed: float | None, points: charts.Points, marks: list[Rule]
+    gate: Gate, shown: GateStatus, needed: float | None, points: charts.Points, marks: list[Rule]
 ) -> Iterator[SegmentTile]:
     test = build_hypotheses(gate)
     style = "{:.1%}".format if gate.metric in SHARE_METRICS else "{:.4g}".format
-    for index, one in enumerate(shown.get("segments", ())):
-        name, is_tile = f"{one['column']}={one['value']}", index < MAX_SEGMENT_TILES
+    for index, one in enumerate(shown.segments):
+        name, is_tile = f"{one.column}={one.value}", index < MAX_SEGMENT_TILES
         yield SegmentTile(
             name=name,
-            verdict=one["verdict"],
-            is_thin=one["thin"],
+            verdict=one.verdict,
+            is_thin=one.thin,
             facts=[
-                ("Share", format_percent(one["share"])),
-                ("Labels", format_number(one["labels"])),
+                ("Share", format_percent(one.share)),
+                ("Labels", format_number(one.labels)),
                 *(
-                    (who.capitalize(), style(one[who]) if who in one else "unknown")
-                    for who in ("stable", "candidate")
+                    (who, "unknown" if value is None else style(value))
+                    for who, value in (("Stable", one.stable), ("Candidate", one.candidate))
                 ),
-                ("Margin", format_limit(test, one["margin"])),
+                ("Margin", format_limit(test, one.margin)),
             ],
-            bar=EvidenceBar(
-                label="Evidence of harm", value=one["eHarm"], needed=needed, colour="bad"
-            )
+            bar=EvidenceBar(label="Evidence of harm", value=one.e_harm, needed=needed, colour="bad")
             if needed
             else None,
             chart=charts.draw_segment(gate, name, points, marks) if is_tile else None,

@@ -27,44 +27,44 @@ class Countdown:
     def spent(self) -> float | None:
         """The seconds for which the step has waited for its gates, if its timer runs."""
         status = self.wait.status
-        since = (status.get("step") or {}).get("since")
+        since = status.step.since
         kinds = {one.kind for one in self.wait.holds if one.blocking}
         is_running = HoldKind.ANALYSIS in kinds and kinds.isdisjoint(_STOPPING)
-        return -self._measure(since) if since and is_running and not status.get("pause") else None
+        return -self._measure(since) if since and is_running and not status.pause else None
 
     @property
     def until_timeout(self) -> float | None:
         """The seconds until the step stops waiting for its gates, if it waits."""
-        waits = (one["wait"] for one in self.wait.status.get("gates", ()) if "wait" in one)
+        waits = (one.wait for one in self.wait.status.gates if one.wait)
         if (first := next(waits, None)) is None or (spent := self.spent) is None:
             return None
-        return float(max(first["timeoutSeconds"] - spent, 0))
+        return max(first.timeout_seconds - spent, 0)
 
     @property
     def until_step_end(self) -> float:
         """The estimated seconds until the step ends. Infinite if unknown, or after its timeout."""
-        if (end := self.wait.status.get("forecast", {}).get("stepEndsAt")) is None:
+        if (forecast := self.wait.status.forecast) is None:
             return inf
-        left, limit = max(self._measure(end), 0), self.until_timeout
+        left, limit = max(self._measure(forecast.step_ends_at), 0), self.until_timeout
         return inf if limit is not None and left > limit + 1 else left
 
     @property
     def is_too_slow(self) -> bool:
         """Whether data arrives, but so slowly that the step will time out."""
         is_settled = (self.spent or 0) >= _SETTLING_SECONDS
-        return is_settled and "forecast" in self.wait.status and self.until_step_end == inf
+        return is_settled and bool(self.wait.status.forecast) and self.until_step_end == inf
 
     def describe_estimate(self) -> str:
         """Return when the candidate is expected to be promoted, or "" if that is unknown."""
-        if not (forecast := self.wait.status.get("forecast")):
+        if not (forecast := self.wait.status.forecast):
             return ""
         if self.is_too_slow:
-            needed = format_seconds(self._measure(forecast["stepEndsAt"]))
+            needed = format_seconds(self._measure(forecast.step_ends_at))
             return f"At the recent rate, the gates need {needed}, which is more than this step has."
-        if (left := self._measure(forecast["promotionAt"])) < 1 or self.until_step_end == inf:
+        if (left := self._measure(forecast.promotion_at)) < 1 or self.until_step_end == inf:
             return ""
         goal = "a recommendation" if self.wait.is_log_only else "the promotion"
-        if forecast.get("isEarliest"):
+        if forecast.is_earliest:
             return f"At least {format_seconds(left)} until {goal}."
         return f"About {format_seconds(left)} until {goal}."
 
@@ -74,5 +74,5 @@ class Countdown:
             return ""
         return f"Without a verdict, this step times out in {format_seconds(left)}."
 
-    def _measure(self, moment: str) -> float:
-        return (datetime.fromisoformat(moment) - self.now).total_seconds()
+    def _measure(self, moment: datetime | None) -> float:
+        return (moment - self.now).total_seconds() if moment else inf

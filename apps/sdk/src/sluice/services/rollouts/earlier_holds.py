@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from sluice_core.api.holds import Hold, HoldKind
-from sluice_kube.resources import Object
+from sluice_core.api.status import ModelDeploymentStatus, RequirementStatus
 from sluice_operator.controller.stored_messages import find_awaited
 
 _RESUME: Final = "Resume the rollout"
@@ -38,16 +38,16 @@ _HOLDS: Final[dict[str, tuple[HoldKind, str, bool]]] = {
 """The kind, the remedy and whether a user must act, by pause reason or status code."""
 
 
-def infer_holds(status: Object) -> Iterator[Hold]:
+def infer_holds(status: ModelDeploymentStatus) -> Iterator[Hold]:
     """Yield the holds that the status shows. They have no keys."""
-    governance = status.get("governance") or {}
-    unmet = [one for one in governance.get("requirements", ()) if not one["met"]]
-    if governance.get("waiting") and unmet:
+    governance = status.governance
+    requirements = governance.requirements if governance and governance.waiting else ()
+    if unmet := [one for one in requirements if not one.met]:
         yield from map(_build_clearance_hold, unmet)
         return
-    cause = (status.get("pause") or {}).get("reason") or status.get("code")
-    is_open = status.get("candidate") or cause == "WaitingForClearance"
-    if cause not in _HOLDS or status.get("retreat") or not is_open:
+    cause = status.pause.reason if status.pause else status.code
+    is_open = status.candidate or cause == "WaitingForClearance"
+    if cause not in _HOLDS or status.retreat or not is_open:
         return
     kind, remedy, needs_user = _HOLDS[cause]
     yield Hold.model_construct(
@@ -55,29 +55,29 @@ def infer_holds(status: Object) -> Iterator[Hold]:
         blocking=True,
         needs_user=needs_user,
         subjects=_list_subjects(status, kind),
-        message=status["message"],
+        message=status.message,
         remedy=remedy,
     )
 
 
-def _build_clearance_hold(requirement: Object) -> Hold:
+def _build_clearance_hold(requirement: RequirementStatus) -> Hold:
     kind, remedy, needs_user = _HOLDS["WaitingForClearance"]
     return Hold.model_construct(
         kind=kind.value,
         blocking=True,
         needs_user=needs_user,
-        subjects=(requirement["name"],),
-        message=f"{requirement['name']}: {requirement['message']}",
+        subjects=(requirement.name,),
+        message=f"{requirement.name}: {requirement.message}",
         remedy=remedy,
     )
 
 
-def _list_subjects(status: Object, kind: HoldKind) -> tuple[str, ...]:
-    gates = {one["name"]: one for one in status.get("gates", ())}
+def _list_subjects(status: ModelDeploymentStatus, kind: HoldKind) -> tuple[str, ...]:
+    gates = {one.name: one for one in status.gates}
     if kind is HoldKind.FINDING:
-        found = ((name, one["concern"]) for name, one in gates.items() if one.get("concern"))
-        return tuple(one[0] for one in found if "/".join(one) not in status.get("accepted", ()))
+        found = ((name, one.concern) for name, one in gates.items() if one.concern)
+        return tuple(one[0] for one in found if "/".join(one) not in status.accepted)
     if kind is not HoldKind.ANALYSIS:
         return ()
-    awaited = tuple(name for name, one in gates.items() if "wait" in one)
-    return awaited or find_awaited(status["message"], gates)
+    awaited = tuple(name for name, one in gates.items() if one.wait)
+    return awaited or find_awaited(status.message, gates)

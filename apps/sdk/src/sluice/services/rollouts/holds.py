@@ -1,15 +1,15 @@
 """Why a rollout waits and what to do about it, from `status.holds`. All front ends use this."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from sluice_core.api.approval import APPROVAL_REQUIREMENTS, NO_REJECTION
 from sluice_core.api.backends import BackendType
-from sluice_core.api.holds import OPT_OUT, Hold, HoldKind, parse_candidate_holds
+from sluice_core.api.holds import OPT_OUT, Hold, HoldKind
+from sluice_core.api.status import ModelDeploymentStatus, RequirementStatus
 from sluice_core.phase import PauseReason
 from sluice_judge.pair_evidence import Concern
-from sluice_kube.resources import Object
 
 from sluice.services.rollouts.earlier_holds import infer_holds
 from sluice.services.rollouts.gate_line import suspects_harm
@@ -56,7 +56,7 @@ class Remedy(NamedTuple):
 class Wait:
     """The holds of a deployment, the most pressing first."""
 
-    status: Object
+    status: ModelDeploymentStatus
     holds: tuple[Hold, ...]
 
     @property
@@ -82,19 +82,19 @@ class Wait:
     @property
     def is_stalled(self) -> bool:
         """Whether a running analysis no longer receives data, or never has."""
-        waits = (one.get("wait", ()) for one in self.status.get("gates", ()))
-        return self.is_analysis_stuck and any("silentSince" in one for one in waits)
+        is_silent = any(one.wait and one.wait.silent_since for one in self.status.gates)
+        return self.is_analysis_stuck and is_silent
 
     @property
     def is_analysis_stuck(self) -> bool:
         """Whether a running analysis needs a user, who must supply data or a backtest."""
-        is_analysis = self.lead.kind == HoldKind.ANALYSIS and not self.status.get("pause")
+        is_analysis = self.lead.kind == HoldKind.ANALYSIS and not self.status.pause
         return is_analysis and self.lead.needs_user
 
     @property
     def is_log_only(self) -> bool:
         """Whether the rollout ends with a recommendation instead of a promotion."""
-        return self.status.get("backend") == BackendType.EXTERNAL
+        return self.status.backend == BackendType.EXTERNAL
 
     @property
     def unmet(self) -> dict[str, str]:
@@ -110,13 +110,14 @@ class Wait:
     @property
     def has_timed_out(self) -> bool:
         """Whether the step has used up its time without a verdict."""
-        return (self.status.get("pause") or {}).get("reason") == PauseReason.INCONCLUSIVE
+        pause = self.status.pause
+        return pause is not None and pause.reason == PauseReason.INCONCLUSIVE
 
     @property
     def is_unreachable(self) -> bool:
         """Whether testers cannot reach the candidate of a preview."""
         is_preview = self.lead.kind == HoldKind.PREVIEW
-        return is_preview and self.status.get("code") == "PreviewUnavailable"
+        return is_preview and self.status.code == "PreviewUnavailable"
 
     @property
     def has_recent_loss(self) -> bool:
@@ -132,7 +133,7 @@ class Wait:
             return "cannot be reached by its testers"
         if self.is_log_only and lead.kind == HoldKind.ROUTER:
             return "is waiting for complete logs"
-        if self.status.get("pause") and lead.kind in PAUSED and not self.is_routine:
+        if self.status.pause and lead.kind in PAUSED and not self.is_routine:
             return PAUSED[lead.kind]
         if self.is_routine and lead.kind not in {HoldKind.BACKTEST, HoldKind.ROUTER}:
             return ""
@@ -143,7 +144,7 @@ class Wait:
         """Return what `describe` does if the labels, or their weights, are the cause."""
         if self.lead.kind == HoldKind.FINDING and self._list_concerns() == {Concern.WITHDRAWN}:
             return OVERTURNED
-        if self.has_recent_loss and self.status.get("pause"):
+        if self.has_recent_loss and self.status.pause:
             return "is paused, because it is worse on recent labels"
         lacks_weights = self.is_analysis_stuck and not self.is_stalled
         return "is waiting for weights or a backtest" if lacks_weights else ""
@@ -151,7 +152,7 @@ class Wait:
     def restate(self, message: str) -> str:
         """Return the first hold instead of a status message that has its own command or timer."""
         lead = self.lead
-        is_same = lead.key and _RESTATED.get(self.status.get("code", "")) == lead.kind
+        is_same = lead.key and _RESTATED.get(self.status.code) == lead.kind
         return f"{lead.message}." if is_same else message
 
     def describe_clearance(self) -> str:
@@ -205,7 +206,7 @@ class Wait:
         is_asked = any(one.kind in _CONSENTS and one.needs_user for one in self.holds)
         if self.has_timed_out or not is_asked:
             return False
-        is_hinted = suspects_harm(self.status.get("gates", ()), self.status.get("accepted", ()))
+        is_hinted = suspects_harm(self.status.gates, self.status.accepted)
         return self.lead.kind == HoldKind.SUSPICION or (self.lead.kind in _CONSENTS and is_hinted)
 
     def _weigh_findings(self) -> Remedy:
@@ -216,33 +217,39 @@ class Wait:
             return Remedy("Unless the new labels are wrong, roll back", "abort")
         if Concern.RECENT_LOSS in concerns:
             return Remedy("Unless the recent labels are misleading, roll back", "abort")
-        if self.status.get("governance", {}).get("tradeOff", {}).get("state") == "Waiting":
+        trade_off = self.status.governance and self.status.governance.trade_off
+        if trade_off and trade_off.state == "Waiting":
             return Remedy(
                 "Abort the rollout or, if this is intended, have it approved", "approvals"
             )
         text = "If this change is not intended, abort the rollout. Otherwise, accept it"
         return Remedy(text, "accept")
 
-    def _list_concerns(self) -> set[str | None]:
+    def _list_concerns(self) -> set[str]:
         names = {
             name for one in self.holds if one.kind == HoldKind.FINDING for name in one.subjects
         }
-        return {one.get("concern") for one in self.status.get("gates", ()) if one["name"] in names}
+        return {one.concern for one in self.status.gates if one.name in names}
 
     def _is_explained(self, hold: Hold) -> bool:
         if hold.kind == HoldKind.FINDING:  # a finding outlives the edit or removal of its gate
-            gates = self.status.get("gates", ())
-            return any(one.get("concern") for one in gates if one["name"] in hold.subjects)
+            gates = self.status.gates
+            return any(one.concern for one in gates if one.name in hold.subjects)
         is_known = hold.kind in WAITING or hold.kind in PAUSED
         has_news = hold.kind == HoldKind.MANUAL_PAUSE or self.is_stalled or not is_known
-        return not has_news or hold.message in self.status["message"]
+        return not has_news or hold.message in self.status.message
 
 
 def _is_routine(hold: Hold) -> bool:
     return hold.kind in _ROUTINE and not hold.needs_user
 
 
-def read_wait(status: Object) -> Wait:
+def read_wait(status: ModelDeploymentStatus) -> Wait:
     """Return the candidate's holds in the status of a ModelDeployment."""
-    published = parse_candidate_holds(status.get("holds", ()))
+    published = tuple(one for one in status.holds if one.kind != HoldKind.SETTINGS_CHANGE)
     return Wait(status, published or tuple(infer_holds(status)))
+
+
+def list_unmet(requirements: Iterable[RequirementStatus]) -> dict[str, str]:
+    """Return the unmet requirements of a model, change or trade-off, as `Wait.unmet` does."""
+    return {one.name: f"{one.name}: {one.message}" for one in requirements if not one.met}

@@ -3,11 +3,10 @@
 from typing import Final
 
 from sluice_core.api.holds import HoldKind
-from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, RECOMMENDED, ActionVerb, Outcome, Phase
+from sluice_core.phase import NOT_RECOMMENDED, RECOMMENDED, ActionVerb, Outcome
 from sluice_ui.formats import capitalize
 
-from sluice.services.rollouts.holds import Wait
-from sluice.services.rollouts.view import RolloutView, find_condition
+from sluice.services.rollouts.snapshot import Snapshot, name_revision
 
 EFFECTS: Final = {
     ActionVerb.ACCEPT: "These findings no longer count against {}.",
@@ -24,13 +23,9 @@ EFFECTS: Final = {
 STOPPED_TEXT: Final = "Sluice is not running, so it receives no logs."
 _NEED_LOGS: Final = frozenset({HoldKind.ROUTER, HoldKind.NO_METRICS, HoldKind.ANALYSIS})
 """The holds that missing logs can cause."""
-_TONES: Final = {
-    RECOMMENDED: "good",
-    Phase.HEALTHY: "good",
-    NOT_RECOMMENDED: "warn",
-    DEGRADED: "bad",
-    "Paused": "warn",
-}
+_REJECTION: Final = NOT_RECOMMENDED, "CandidateRemoved", Outcome.ROLLED_BACK
+_ABOUT_GATES: Final = frozenset({"GateHarm", "GateSafe", "MetricsTimeout", "WaitingForGates"})
+"""The codes of the messages that consist of a gate's figures."""
 
 
 def describe_log_ending(model: str, outcome: str, baseline: str) -> str:
@@ -40,47 +35,38 @@ def describe_log_ending(model: str, outcome: str, baseline: str) -> str:
     return f"{model} is recommended over {baseline}" if baseline else f"{model} is the baseline"
 
 
-def describe_logs(
-    view: RolloutView, wait: Wait, code: str, *, has_details: bool = True
-) -> tuple[str, list[str]]:
-    """Return a tone, and sentences about the evaluation and the logs.
-
-    Args:
-        view: The deployment.
-        wait: Its holds.
-        code: The code of its status message.
-        has_details: Whether to include that message, or the cause of a rejection.
-    """
-    logs, names = find_condition(view, "Ready")["message"], view["modelNames"]
-    lead, details = "", wait.restate(view["message"])
-    if view["candidate"] and view["stable"]:
-        activity = wait.describe() or f"is being compared with {names[view['stable']]}"
-        lead = f"{names[view['candidate']]} {activity}"
-    elif view["phase"] == NOT_RECOMMENDED and code == "CandidateRemoved":
-        last = view["history"][-1]
-        if last["outcome"] == Outcome.ROLLED_BACK:
-            lead = describe_log_ending(names[last["revision"]], last["outcome"], "")
-            details = last["cause"]
+def describe_logs(snapshot: Snapshot) -> list[str]:
+    """Return sentences about the evaluation and the logs. The gates have their own lines."""
+    status, wait, last = snapshot.status, snapshot.wait, snapshot.last_attempt
+    logs = snapshot.find_condition("Ready").message
+    code = status.code if snapshot.is_running else ""
+    lead, details = "", wait.restate(snapshot.message)
+    if status.candidate and status.stable:
+        activity = wait.describe() or f"is being compared with {name_revision(status.stable)}"
+        lead = f"{name_revision(status.candidate)} {activity}"
+    elif (snapshot.phase, code, last.outcome) == _REJECTION:
+        lead = describe_log_ending(name_revision(last.revision), last.outcome, "")
+        details = last.cause
+    if (last.code if code == "CandidateRemoved" else code) in _ABOUT_GATES:
+        details = ""
     # The status repeats the condition, which gets its own sentence.
-    sentences = lead, details.removesuffix(logs).rstrip(";: ") if has_details else "", logs
-    is_overturned = view.get("followUp", {}).get("overturned")
-    tone = "bad" if is_overturned else _TONES.get(view["phase"], "active")
-    tone = "warn" if tone == "active" and wait.needs_user else tone
-    return tone, [f"{capitalize(one).rstrip('.')}." for one in sentences if one]
+    sentences = lead, details.removesuffix(logs).rstrip(";: "), logs
+    return [f"{capitalize(one).rstrip('.')}." for one in sentences if one]
 
 
-def advise_on_logs(view: RolloutView, wait: Wait) -> str:
+def advise_on_logs(snapshot: Snapshot) -> str:
     """Return what the team should do, or "" if the usual advice about gates and steps applies."""
-    is_overturned = view.get("followUp", {}).get("overturned")
+    wait, is_overturned = snapshot.wait, snapshot.follow_up.overturned
+    ready = snapshot.find_condition("Ready")
     has_remedy = wait.lead.needs_user and wait.lead.kind not in _NEED_LOGS
     if wait.unmet or (has_remedy and not is_overturned):
         return ""
     if is_overturned:
         return "serve the previous version again, or keep this one with `rollout accept`"
-    if view["phase"] == NOT_RECOMMENDED:
+    if snapshot.phase == NOT_RECOMMENDED:
         return "keep this version from your clients, and apply a fixed one"
-    if view["phase"] == RECOMMENDED:
-        return f"serve {view['modelNames'][view['stable']]} to all clients, and keep logging"
-    if find_condition(view, "Ready").get("reason") in {"NoLogs", "Incomplete", "UnequalSplit"}:
+    if snapshot.phase == RECOMMENDED:
+        return f"serve {name_revision(snapshot.status.stable)} to all clients, and keep logging"
+    if ready.reason in {"NoLogs", "Incomplete", "UnequalSplit"}:
         return "log the missing predictions with `client.log`"
-    return "" if find_condition(view, "Ready").get("status") else "fix the problem above"
+    return "" if ready.is_true else "fix the problem above"

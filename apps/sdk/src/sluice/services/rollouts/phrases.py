@@ -1,15 +1,15 @@
 """Plain phrases for the codes and states in a deployment's status."""
 
-from collections.abc import Mapping
-from typing import Any, Final
+from typing import Final
 
 from sluice_base.text import join_names
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.metric import METRICS
+from sluice_core.api.status import AttemptStatus, ModelDeploymentStatus
 from sluice_core.tally import Unpaired
 from sluice_judge.pair_evidence import Concern, LabelProblem
 from sluice_kube.resources import Object
-from sluice_operator.controller.stored_messages import get_param, restore_message
+from sluice_operator.controller.stored_messages import get_param
 
 WAITING: Final[dict[str, str]] = {
     HoldKind.SUSPENDED: "keeps its current traffic, because the rollout is suspended",
@@ -61,6 +61,26 @@ CAUSES: Final = {
     "NotReadyAfterRestart": ", because it became unavailable",
 }
 HARMS: Final[dict[str, str]] = {name: one.harm for name, one in METRICS.items() if one.harm}
+CONCERN_LABELS: Final[dict[str, str]] = {
+    Concern.RECENT_LOSS: "Recent loss",
+    Concern.NO_ANCHOR: "No anchor",
+    Concern.CUMULATIVE_LOSS: "Cumulative loss",
+    Concern.UNTRUSTED: "Untrusted finding",
+    Concern.CONSTANT_STABLE: "Stable is constant",
+    Concern.STABLE_AT_CHANCE: "Stable is at chance",
+    Concern.UNRELATED_LABELS: "Labels do not fit",
+    Concern.OTHER_UNIT: "Labels in another unit",
+    Concern.PLACEHOLDER_LABEL: "Placeholder label",
+    Concern.UNLABELLED_DAYS: "Days without labels",
+    Concern.COMMON_CLASS: "Positive class is common",
+    Concern.REPEATED_ROWS: "Repeated rows",
+    Concern.UNWEIGHTED: "Weight not judged",
+    Concern.LOSS_NOT_JUDGED: "Custom loss not judged",
+    Concern.SHARED_FAILURES: "Both versions fail",
+    Concern.WITHDRAWN: "No longer Safe",
+    Concern.SUSPECTED: "Harm suspected",
+}
+"""The label of each concern that is not a trade-off."""
 CONCERNS: Final[dict[str, str]] = {
     Concern.FLAGS_MOVED: "it trades recall against precision",
     Concern.TOTAL_MOVED: "no labels justify the change",
@@ -163,24 +183,21 @@ A reason is a template, in which `baseline` names the model that the gate compar
 _MAX_NAMED: Final = 5
 
 
-def describe_reason(ending: Mapping[str, Any], status: Mapping[str, Any]) -> str:
+def describe_reason(ending: AttemptStatus, status: ModelDeploymentStatus) -> str:
     """Return the words that follow "was rolled back", or "" if the cause has no short form."""
-    if ending.get("code") != "GateHarm":
-        return CAUSES.get(ending.get("code", ""), "")
-    gate = get_param(restore_message(ending["cause"], ending), "gate")
-    is_latest = ending.get("number") in {None, status.get("attempt")}
-    gates = status.get("gates", ()) if is_latest else ()
-    metric = next((one["metric"] for one in gates if one["name"] == gate), "")
+    if ending.code != "GateHarm":
+        return CAUSES.get(ending.code, "")
+    gate = (ending.params and ending.params.gate) or get_param(ending.cause, "gate")
+    gates = status.gates if ending.number in {0, status.attempt} else ()
+    metric = next((one.metric for one in gates if one.name == gate), "")
     return ", because " + HARMS.get(metric, f"the gate `{gate}` proved harm")
 
 
-def describe_exposure(ending: Mapping[str, Any], spec: Mapping[str, Any] | None) -> str:
-    """Return who got a removed model's predictions, or "" if that is unknown.
+def describe_exposure(peak: int, spec: Object | None) -> str:
+    """Return who got the predictions of a removed model, given its highest weight.
 
     `spec` is the one under which the attempt ran, or None if it is no longer known.
     """
-    if (peak := ending.get("peakWeight")) is None:
-        return ""
     if peak:
         return f"Clients were exposed to it, at a traffic weight of up to {peak}%."
     if spec is None:
@@ -190,25 +207,24 @@ def describe_exposure(ending: Mapping[str, Any], spec: Mapping[str, Any] | None)
     return "No client was affected, because it never served live traffic."
 
 
-def describe_sign_off(status: Object) -> str:
+def describe_sign_off(status: ModelDeploymentStatus) -> str:
     """Return the message without its command if testers can sign off now, or else ""."""
-    if status.get("code") != "WaitingForSignOff":
+    if status.code != "WaitingForSignOff":
         return ""
-    message = restore_message(status.get("decided") or status["message"], status)
-    return get_param(message, "without_command")
+    stored = status.params and status.params.without_command
+    return stored or get_param(status.decided or status.message, "without_command")
 
 
-def find_preview(spec: Mapping[str, Any]) -> Object | None:
+def find_preview(spec: Object) -> Object | None:
     """Return the preview of a spec, which can only be its first step."""
     first: Object = (spec.get("strategy", {}).get("steps") or [{}])[0]
     return first.get("preview")
 
 
-def describe_preview(body: Object) -> str:
+def describe_preview(spec: Object, status: ModelDeploymentStatus) -> str:
     """Return how to try the candidate, or "" unless the rollout waits for a sign-off."""
-    spec = body["spec"]
     preview = find_preview(spec)
-    if not preview or (body.get("status") or {}).get("code") != "WaitingForSignOff":
+    if not preview or status.code != "WaitingForSignOff":
         return ""
     testers, access = preview["testers"], spec.get("access")
     is_open = access is None or access.get("anonymous")

@@ -1,9 +1,8 @@
 """Selects what a log reports while a rollout runs."""
 
-from datetime import datetime
 from typing import Final
 
-from sluice.services.rollouts.status import Snapshot
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import RolloutSummary
 
 REPEAT_SECONDS: Final = 15.0
@@ -19,7 +18,7 @@ class ProgressLog:
 
     def select_lines(self, snapshot: Snapshot, summary: RolloutSummary) -> list[str]:
         """Return a headline and its details, or nothing if there is no news."""
-        now = datetime.fromisoformat(snapshot.view["at"]).timestamp()
+        now = snapshot.now.timestamp()
         gates = [(one.name, one.label, one.remedy) for one in summary.gates if one.tone == "warn"]
         headlines = (*summary.outcome[:1], *snapshot.wait.list_details())
         state = (summary.state, headlines, len(summary.alerts), summary.blockers, gates)

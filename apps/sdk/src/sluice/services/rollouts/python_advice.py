@@ -3,9 +3,10 @@
 from collections.abc import Iterator
 from typing import Final
 
-from sluice_core.api.holds import FINDING_KINDS, Hold, HoldKind, parse_candidate_holds
+from sluice_core.api.holds import FINDING_KINDS, Hold, HoldKind
 
-from sluice.services.rollouts.view import RolloutView, name_models
+from sluice.services.rollouts.gate_line import NOT_EVALUATED
+from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.waivers import name_finding
 
 _RESUME: Final = "client.rollout({name!r}).resume()"
@@ -18,32 +19,34 @@ _CALLS: Final[dict[str, str]] = {
     HoldKind.INCOMPATIBLE: "client.deploy(model, policy={{'compatibility': {{'accept': [...]}}}})",
 }
 """The call that leads to the end of each kind of hold, without bypassing a gate."""
-_EVIDENCE: Final[dict[str, str]] = {HoldKind.FINDING: "explanation", HoldKind.NO_METRICS: "error"}
-"""The field of a gate that has the figures or the cause of a hold."""
 _STARTING: Final = frozenset({HoldKind.NOT_READY, HoldKind.ROUTER})
 """For these, the status message has the engine's own reason."""
 
 
-def describe_holds(view: RolloutView) -> str:
+def describe_holds(snapshot: Snapshot) -> str:
     """Return why a rollout waits and what to call, or "" if no published hold explains it."""
-    holds = [one for one in parse_candidate_holds(view.get("holds", ())) if one.blocking]
-    if not holds or holds[0].kind in _STARTING or view["phase"] in {"Pending", "Stopped"}:
+    holds = [one for one in snapshot.wait.holds if one.blocking and one.key]
+    if not holds or holds[0].kind in _STARTING or not snapshot.is_live:
         return ""
-    stalls = (c["message"] for c in view["conditions"] if c["type"] == "Stalled" and c["status"])
-    sentences = [view["outage"], view["error"], *stalls]
+    stalled = snapshot.find_condition("Stalled")
+    sentences = [snapshot.outage, snapshot.error, stalled.message if stalled.is_true else ""]
     for one in (holds[0], *(other for other in holds[1:] if other.needs_user)):
-        sentences += (one.message, *_list_evidence(view, one))
+        sentences += (one.message, *_list_evidence(snapshot, one))
     sentences.append(holds[0].remedy)
-    sentences.append(name_call(view["name"], holds[0], is_paused=view["phase"] == "Paused"))
+    sentences.append(name_call(snapshot.name, holds[0], is_paused=snapshot.phase == "Paused"))
     text = ". ".join(one.rstrip(".") for one in dict.fromkeys(sentences) if one)
-    return name_models(view, text)
+    return snapshot.name_models(text)
 
 
-def _list_evidence(view: RolloutView, hold: Hold) -> Iterator[str]:
-    for gate in view["gates"]:
-        if gate["name"] in hold.subjects and (text := gate.get(_EVIDENCE.get(hold.kind))):
-            figures = gate.get("tradeOff") if hold.kind == HoldKind.FINDING else ""
-            yield f"The candidate changes {figures}" if figures else f"{gate['name']}: {text}"
+def _list_evidence(snapshot: Snapshot, hold: Hold) -> Iterator[str]:
+    """Yield the figures or the cause of a hold, from the gates that it is about."""
+    for gate in (one for one in snapshot.status.gates if one.name in hold.subjects):
+        if hold.kind == HoldKind.FINDING and gate.trade_off:
+            yield f"The candidate changes {gate.trade_off}"
+        elif hold.kind == HoldKind.FINDING:
+            yield f"{gate.name}: {gate.message or NOT_EVALUATED}"
+        elif hold.kind == HoldKind.NO_METRICS and gate.error:
+            yield f"{gate.name}: {gate.error}"
 
 
 def name_call(name: str, hold: Hold, *, is_paused: bool) -> str:

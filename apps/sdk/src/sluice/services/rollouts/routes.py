@@ -4,22 +4,20 @@ import re
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Any, Final, NamedTuple
 
 from sluice_base.text import Command, Text
 from sluice_core.api.holds import DRAFT_STEPS, HoldKind
 from sluice_core.api.metric import PAIRED_ONLY, VS_ANCHOR
 from sluice_core.api.server import get_model_uri
+from sluice_core.api.status import BacktestStatus, GateStatus
 from sluice_core.text import format_count
 from sluice_kube.resources import Object, name_of
 
 from sluice.services.installation.target import Target
 from sluice.services.messages.durations import format_seconds
 from sluice.services.rollouts.countdown import Countdown
-from sluice.services.rollouts.gate_line import Fields, needs_labels
-from sluice.services.rollouts.holds import read_wait
-from sluice.services.rollouts.view import is_log_only
+from sluice.services.rollouts.gate_line import needs_labels
 
 BATCH, WAIT = "Batch", "Wait"
 _OBSTACLES: Final = frozenset({"LivePairs", "DominantUser", "LabelMismatch"})
@@ -65,7 +63,7 @@ class LabelNeed:
     """How long they take to arrive. Infinite if that is unknown."""
     has_own_steps: bool
     has_backtest_step: bool
-    backtest: Object
+    backtest: BacktestStatus | None
     """The status of this candidate's backtest, if it has had one."""
     recorded: int
     """Recorded rows with a label."""
@@ -96,32 +94,27 @@ def _build_review_route(name: str, rows: str, reviewed: int, *, has_inputs: bool
     return Route("Review", f"label {rows} in the review queue", ("review", *words))
 
 
-def _count_reviewed(status: Fields) -> int:
-    counts = (one.get("review", {}).get("labels", 0) for one in status.get("gates", ()))
-    return max(counts, default=0)
-
-
-def count_unfinished_reviews(gates: Iterable[Fields]) -> int:
+def count_unfinished_reviews(gates: Iterable[GateStatus]) -> int:
     """Return how many labels a started review still needs. They do not arrive by waiting."""
-    reviews = [one["review"] for one in gates if "review" in one]
-    is_started = any(one.get("basis") == "Reviews" and one.get("labels") for one in reviews)
-    return max(one.get("remaining", 0) for one in reviews) if is_started else 0
+    reviews = [one.review for one in gates if one.review]
+    is_started = any(one.basis == "Reviews" and one.labels for one in reviews)
+    return max(one.remaining for one in reviews) if is_started else 0
 
 
 def _list_backtests(need: LabelNeed) -> Iterator[Route]:
     past, words = need.backtest, ("rollout", "backtest", need.name)
     if not need.has_package:
         return
-    if past and past["verdict"] != "Inconclusive":
+    if past and past.verdict != "Inconclusive":
         return
     edit = "add the step `backtest: {}` before the mirror" if need.has_own_steps else DRAFT_STEPS
     first = "" if need.has_backtest_step else f"{edit}, and "
-    is_tried = past and (past.get("source") or "recorded").startswith("recorded")
+    is_tried = past and (past.source or "recorded").startswith("recorded")
     if need.recorded >= need.labels and not is_tried:
         text = f"{first}backtest on the {need.recorded:,} recorded rows that have a label"
         yield Route("RecordedBacktest", text, (*words, "--recorded"))
     else:
-        rows = "more labelled rows" if past.get("labels") else "labelled rows"
+        rows = "more labelled rows" if past and past.labels else "labelled rows"
         text = f"{first}backtest on {rows} that neither model has learned from"
         yield Route("Backtest", text, (*words, "TABLE"))
 
@@ -135,38 +128,39 @@ def build_batch_route(name: str, uri: str) -> Route:
     )
 
 
-def list_routes(body: Object, now: datetime) -> list[Route]:
+def list_routes(body: Object, countdown: Countdown) -> list[Route]:
     """Return the routes for a rollout that waits for its gates."""
-    status, spec = body["status"], body["spec"]
-    wait = read_wait(status)
+    wait, status, spec = countdown.wait, countdown.wait.status, body["spec"]
     is_analysing = wait.lead.kind in {HoldKind.ANALYSIS, HoldKind.SUSPICION}
-    if is_log_only(body) or not (is_analysing or wait.lead.kind == HoldKind.NO_METRICS):
+    if not (is_analysing or wait.lead.kind == HoldKind.NO_METRICS):
         return []
-    waiting = [one for one in status.get("gates", ()) if "wait" in one]
-    codes = {one["wait"].get("code") for one in waiting}
+    codes = {one.wait.code for one in status.gates if one.wait}
     has_package = "uri" in spec["model"]
     if "NoRequests" in codes and has_package:
         route = build_batch_route(name_of(body), get_model_uri(spec["model"]))
-        restart = "" if status["traffic"]["mirrorPercent"] else ", then abort and retry the rollout"
+        restart = "" if status.traffic.mirror_percent else ", then abort and retry the rollout"
         return [route._replace(text=route.text + restart)]
     has_inputs = spec.get("recording") is not None
-    left, reviewed = count_unfinished_reviews(status.get("gates", ())), _count_reviewed(status)
+    left = count_unfinished_reviews(status.gates)
+    reviewed = max((one.review.labels for one in status.gates if one.review), default=0)
     if left and is_analysing and not codes & _OBSTACLES:
         rows = f"about {format_count(left, 'more row')}"
         route = _build_review_route(name_of(body), rows, reviewed, has_inputs=has_inputs)
         return [route._replace(is_started=True)]
-    gates = [one for one in waiting if needs_labels(one) and one["verdict"] != "Safe"]
-    is_shadow = status["traffic"]["mirrorPercent"] and all(_is_paired(one, spec) for one in gates)
+    gates = [
+        one for one in status.gates if one.wait and needs_labels(one) and one.verdict != "Safe"
+    ]
+    is_shadow = status.traffic.mirror_percent and all(_is_paired(one, spec) for one in gates)
     if codes & {*_OBSTACLES, "NoRequests"} or not (gates and is_shadow and is_analysing):
         return []
     need = LabelNeed(
         name=name_of(body),
-        labels=max(one["wait"]["minSamples"] for one in gates),
-        seconds=Countdown(wait, now).until_step_end,
+        labels=max(one.wait.min_samples for one in gates if one.wait),
+        seconds=countdown.until_step_end,
         has_own_steps=bool(spec["strategy"].get("steps")),
         has_backtest_step=any("backtest" in one for one in spec["strategy"].get("steps", ())),
-        backtest=status.get("backtest") or {},
-        recorded=status.get("recordedLabels", 0),
+        backtest=status.backtest,
+        recorded=status.recorded_labels or 0,
         has_inputs=has_inputs,
         review=_describe_review(gates),
         reviewed=reviewed,
@@ -175,15 +169,13 @@ def list_routes(body: Object, now: datetime) -> list[Route]:
     return choose_routes(need)
 
 
-def _is_paired(gate: Object, spec: Object) -> bool:
-    paired = (one["name"] for one in spec.get("gates", ()) if one.get("comparison") == "Paired")
-    name = gate["name"].removesuffix(VS_ANCHOR)
-    return "review" in gate or gate["metric"] in PAIRED_ONLY or name in paired
+def _is_paired(gate: GateStatus, spec: Object) -> bool:
+    paired = (own["name"] for own in spec.get("gates", ()) if own.get("comparison") == "Paired")
+    name = gate.name.removesuffix(VS_ANCHOR)
+    return bool(gate.review) or gate.metric in PAIRED_ONLY or name in paired
 
 
-def _describe_review(gates: Sequence[Object]) -> str:
-    review: Object = next((g["review"] for g in gates if g.get("review", {}).get("remaining")), {})
-    noun = {"Disagreements": "disagreement", "Flagged": "flagged row"}.get(review.get("rows", ""))
-    if not noun:
-        return ""
-    return f"about {format_count(review['remaining'], noun)}"
+def _describe_review(gates: Sequence[GateStatus]) -> str:
+    review = next((one.review for one in gates if one.review and one.review.remaining), None)
+    noun = review and {"Disagreements": "disagreement", "Flagged": "flagged row"}.get(review.rows)
+    return f"about {format_count(review.remaining, noun)}" if review and noun else ""

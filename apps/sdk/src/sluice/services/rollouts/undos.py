@@ -1,38 +1,48 @@
 """Recognizes an undo after the bake, which a deployment's history records as another promotion."""
 
+from collections.abc import Mapping
 from contextlib import suppress
 from itertools import pairwise
 
-from sluice_core.phase import Outcome
+from sluice_core.api.status import AttemptStatus
+from sluice_core.model_name import EXTERNAL_PREFIX
+from sluice_core.phase import Outcome, show_log_outcome
 from sluice_core.types import Action, ActionVerb
 from sluice_kube.errors import SluiceError
-from sluice_kube.resources import ROLLOUT_RUN, Object, name_of
+from sluice_kube.resources import ROLLOUT_RUN, Object
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.rollout.follow_up import LATE_HARM
 from sluice_operator.rollout.revision import run_name
 from sluice_operator.rollout.rules.actions import format_cause
 
+from sluice.services.rollouts.snapshot import Snapshot
 
-def read_history(rollouts: Rollouts, body: Object) -> list[Object]:
+
+def read_history(snapshot: Snapshot, undos: Mapping[int, Object]) -> list[AttemptStatus]:
     """Return `status.history` with the outcomes of `find_undos`."""
-    undos, history = find_undos(rollouts, body), (body.get("status") or {}).get("history", ())
-    return [one | undos.get(one["number"], {}) for one in history]
+    return [one.model_copy(update=undos.get(one.number)) for one in snapshot.status.history]
 
 
-def find_undos(rollouts: Rollouts, body: Object) -> dict[int, dict[str, str]]:
+def show_outcome(past: AttemptStatus) -> str:
+    """Return the outcome of an attempt. In log-only mode, that is a recommendation."""
+    is_logged = past.revision.uri.startswith(EXTERNAL_PREFIX)
+    return show_log_outcome(past.outcome, past.code) if is_logged else past.outcome
+
+
+def find_undos(rollouts: Rollouts, snapshot: Snapshot) -> dict[int, dict[str, str]]:
     """Return the `outcome` and `cause` to show for both attempts of each undo, by their number."""
-    status, found = body.get("status") or {}, dict[int, dict[str, str]]()
-    last = {one["number"]: one for one in status.get("history", ())}
-    promoted = [one for one in last.values() if one["outcome"] == Outcome.PROMOTED]
+    status, found = snapshot.status, dict[int, dict[str, str]]()
+    last = {one.number: one for one in status.history}
+    promoted = [one for one in last.values() if one.outcome == Outcome.PROMOTED]
     for place, (undone, undo) in enumerate(pairwise(promoted)):
-        cause = undo["cause"] if undo.get("code") == LATE_HARM else ""
-        is_return = any(one["revision"] == undo["revision"] for one in promoted[:place])
-        if not cause and (is_return or undone["revision"]["name"] in status.get("rejected", ())):
-            cause = _read_cause(rollouts, name_of(body), undo["number"])
+        cause = undo.cause if undo.code == LATE_HARM else ""
+        is_return = any(one.revision == undo.revision for one in promoted[:place])
+        if not cause and (is_return or undone.revision.name in status.rejected):
+            cause = _read_cause(rollouts, snapshot.name, undo.number)
         if cause:
-            found[undone["number"]] = {"outcome": Outcome.UNDONE.value, "cause": cause}
-            restored = f"the promotion in attempt {undone['number']} was undone"
-            found[undo["number"]] = {"outcome": "Restored", "cause": restored}
+            found[undone.number] = {"outcome": Outcome.UNDONE.value, "cause": cause}
+            restored = f"the promotion in attempt {undone.number} was undone"
+            found[undo.number] = {"outcome": "Restored", "cause": restored}
     return found
 
 

@@ -10,6 +10,7 @@ from sluice_base.text import Text, join_texts
 from sluice_core.api.approval import NO_REJECTION
 from sluice_core.api.holds import HoldKind
 from sluice_core.api.server import get_model_uri
+from sluice_core.api.status import AttemptStatus
 from sluice_core.phase import DEGRADED, NOT_RECOMMENDED, Outcome, Phase
 from sluice_kube.resources import MODEL_DEPLOYMENT, ROLLOUT_RUN, Object, name_of
 from sluice_operator.controller.rollouts import Rollouts
@@ -23,30 +24,19 @@ from sluice.services.messages.notices import inform, warn
 from sluice.services.messages.python_wording import parse_stored
 from sluice.services.rollouts.actions import ANSWER_SECONDS
 from sluice.services.rollouts.gate_line import describe_gate
-from sluice.services.rollouts.holds import Wait, read_wait
 from sluice.services.rollouts.phrases import describe_exposure
 from sluice.services.rollouts.progress_log import ProgressLog, list_progress
 from sluice.services.rollouts.python_advice import name_call
 from sluice.services.rollouts.routes import format_route
-from sluice.services.rollouts.status import (
+from sluice.services.rollouts.snapshot import (
+    NOT_RUNNING_TEXT,
     PENDING_MESSAGE,
     UNATTENDED_TEXT,
     Snapshot,
-    is_over,
     is_up_to_date,
-    open_rollouts,
 )
-from sluice.services.rollouts.summary import (
-    find_deciding_gate,
-    summarize_rollout,
-)
-from sluice.services.rollouts.view import (
-    RolloutView,
-    build_view,
-    describe_held_change,
-    describe_overturned,
-    name_models,
-)
+from sluice.services.rollouts.status import open_rollouts
+from sluice.services.rollouts.summary import summarize_rollout
 
 POLL_SECONDS = 0.1
 """The interval in local mode, where a poll only reads a file."""
@@ -158,14 +148,14 @@ def wait_for_model(
     for _ in _poll(target, timeout):
         body = _read(target, rollouts, name)
         model = model or find_desired(body)
-        view = build_view(body) if _is_current(target, body) else None
-        if view and _has_arrived(body, view, model, bake=bake):
+        snapshot = _find_current(target, body)
+        if snapshot and _has_arrived(snapshot, model, bake=bake):
             inform(f"{name}: {_format_model(model)} serves all requests")
-            caveats = parse_stored(describe_overturned(view)), describe_held_change(view)
+            caveats = parse_stored(snapshot.describe_overturned()), snapshot.describe_held_change()
             for caveat in filter(None, caveats):
                 warn(f"{name}: " + caveat)
             return
-        state = reporter.report(body, view)
+        state = reporter.report(snapshot)
     raise WaitTimeoutError(
         f"{name}: the wait for {_format_model(model)} timed out after {timeout:g} seconds, but the"
         " rollout continues. " + state,
@@ -246,9 +236,8 @@ def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
         raise RolloutError(f"{name}: the deployment was deleted", code="DeploymentDeleted")
     if not choose_installation(target).is_running():
         is_unattended = choose_installation(target).is_unattended()
-        text = "Sluice is not running, so no requests are served"
         raise UnavailableError(
-            f"{name}: {UNATTENDED_TEXT if is_unattended else text}",
+            f"{name}: {UNATTENDED_TEXT if is_unattended else NOT_RUNNING_TEXT}",
             hint="call `client.up()` to resume. If it stopped unexpectedly, see"
             f" {target.home / 'logs' / 'controller.log'}",
             code="NotRunning",
@@ -256,76 +245,79 @@ def _read(target: Target, rollouts: Rollouts, name: str) -> Object:
     return body
 
 
-def _is_current(target: Target, body: Object) -> bool:
-    """Return whether the status is about this spec, and not left over from an earlier process."""
-    if "status" not in body or not is_up_to_date(body):
-        return False
-    return choose_installation(target).is_listening()
+def _find_current(target: Target, body: Object) -> Snapshot | None:
+    """Return None if the status is about another spec, or left over from an earlier process."""
+    snapshot = Snapshot(body=body)
+    return snapshot if snapshot.is_current and choose_installation(target).is_listening() else None
 
 
-def _has_arrived(body: Object, view: RolloutView, model: Model | None, *, bake: bool) -> bool:
+def _has_arrived(snapshot: Snapshot, model: Model | None, *, bake: bool) -> bool:
     """Return whether the model serves all requests.
 
     Raises:
         RolloutError: It will not do so unless a user intervenes.
     """
-    status, name = body["status"], name_of(body)
+    body, status, name = snapshot.body, snapshot.body["status"], snapshot.name
     is_stable = model is not None and model.matches(status.get("stable"))
-    is_stable = is_stable and view["stable"] not in view["rejected"]  # an undo is in progress
-    if is_stable and _stable_has_all_traffic(view):
-        return not (bake and view["phase"] == Phase.BAKING)
-    _check_can_start(view, read_wait(status), model)
+    # An undo rejects the stable model before it moves the traffic.
+    is_stable = is_stable and status["stable"]["name"] not in snapshot.status.rejected
+    if is_stable and _has_all_traffic(snapshot, status["stable"]["name"]):
+        return not (bake and snapshot.phase == Phase.BAKING)
+    _check_can_start(snapshot, model)
     if model is None:
         return False
-    is_failed = is_stable and view["phase"] == DEGRADED and is_over(view)
-    if is_failed or (view["phase"] == Phase.FAILED and model.matches(status.get("candidate"))):
+    is_failed = is_stable and snapshot.phase == DEGRADED and snapshot.is_settled
+    if is_failed or (snapshot.phase == Phase.FAILED and model.matches(status.get("candidate"))):
         raise RolloutError(
-            f"{name}: " + parse_stored(name_models(view, view["message"])), code="RolloutFailed"
+            f"{name}: " + parse_stored(snapshot.name_models(snapshot.message)), code="RolloutFailed"
         )
     if _awaits_alias(body, model):
         return False
-    is_leaving = view["phase"] == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
+    is_leaving = snapshot.phase == Phase.ROLLING_BACK and model.matches(status.get("candidate"))
     is_ended = (
-        view["phase"] in {Phase.ROLLED_BACK, NOT_RECOMMENDED}
-        and is_over(view)
+        snapshot.phase in {Phase.ROLLED_BACK, NOT_RECOMMENDED}
+        and snapshot.is_settled
         and find_attempt(body, model)
     )
     if not is_leaving and (_is_superseded(body, model) or (is_ended and not is_stable)):
-        _raise_ending(body, view, model)
+        _raise_ending(snapshot, model)
     return False
 
 
-def _check_can_start(view: RolloutView, wait: Wait, model: Model | None) -> None:
-    for one in view["conditions"]:
-        if one["reason"] in {"TemplateUnmet", "AliasUnresolved", "VersionRejected"}:
-            raise RolloutError(f"{view['name']}: {one['message']}", code=one["reason"])
-    if wait.is_rejected and model is not None and model.uri == view["governance"]["waiting"]:
-        subject = f"{view['name']}: {_format_model(model)} {wait.describe_clearance()}"
+def _check_can_start(snapshot: Snapshot, model: Model | None) -> None:
+    for one in snapshot.status.conditions:
+        if one.reason in {"TemplateUnmet", "AliasUnresolved", "VersionRejected"}:
+            raise RolloutError(f"{snapshot.name}: {one.message}", code=one.reason)
+    wait, held = snapshot.wait, snapshot.held
+    if wait.is_rejected and model and held and model.uri == held.uri:
+        subject = f"{snapshot.name}: {_format_model(model)} {wait.describe_clearance()}"
         raise RolloutError(f"{subject}. {wait.unmet[NO_REJECTION]}", code="ModelRejected")
 
 
-def _stable_has_all_traffic(view: RolloutView) -> bool:
-    if view.get("logOnly"):  # only a recommendation can be awaited
-        return is_over(view)
-    if view["stable"] not in view["ready"] or view["outage"] or view["observed"] is None:
+def _has_all_traffic(snapshot: Snapshot, stable: str) -> bool:
+    if snapshot.is_log_only:  # only a recommendation can be awaited
+        return snapshot.is_settled
+    if stable not in snapshot.ready or snapshot.outage or snapshot.status.traffic.desired_weight:
         return False
-    return not view["weight"] and set(view["observed"]["weights"]) == {view["stable"]}
+    return set(snapshot.weights or ()) == {stable}
 
 
-def _raise_ending(body: Object, view: RolloutView, model: Model) -> NoReturn:
-    name, past = name_of(body), find_last_ended(body, model)
-    subject = f"{name}: {_format_model(model)}"
-    if past and past["revision"]["name"] in view["rejected"]:
-        was_promoted = past["outcome"] == Outcome.PROMOTED
-        cause = "its promotion was undone" if was_promoted else name_models(view, past["cause"])
-        is_latest = past["number"] == view["attempt"]
-        if past.get("code") == "GateHarm" and is_latest and (gate := find_deciding_gate(body)):
-            cause = f"Gate {gate['name']} proved that {describe_gate(gate).text}"
-        if view.get("logOnly"):
+def _raise_ending(snapshot: Snapshot, model: Model) -> NoReturn:
+    body = snapshot.body
+    past = AttemptStatus.model_validate(find_last_ended(body, model))
+    subject = f"{snapshot.name}: {_format_model(model)}"
+    if past.revision.name in snapshot.status.rejected:
+        was_promoted = past.outcome == Outcome.PROMOTED
+        cause = "its promotion was undone" if was_promoted else snapshot.name_models(past.cause)
+        harm = next((one for one in map(describe_gate, snapshot.gates) if one.tone == "bad"), None)
+        if past.code == "GateHarm" and past.number == snapshot.status.attempt and harm:
+            cause = f"Gate {harm.name} proved that {harm.text}"
+        if snapshot.is_log_only:
             raise RolloutError(f"{subject} is not recommended: {cause}", code="RolledBack")
+        exposure = describe_exposure(past.peak_weight, body["spec"])
         raise RolloutError(
-            f"{subject} was rolled back: {cause}. {describe_exposure(past, body['spec'])} Call"
-            " `explain()` for the evidence, or `retry()` to roll it out again",
+            f"{subject} was rolled back: {cause}. {exposure} Call `explain()` for the evidence, or"
+            " `retry()` to roll it out again",
             code="RolledBack",
         )
     raise _build_superseded_error(body, model)
@@ -353,15 +345,14 @@ class _Reporter:
         self._warned: set[object] = set()
         self._log = ProgressLog()
 
-    def report(self, body: Object, view: RolloutView | None) -> str:
+    def report(self, snapshot: Snapshot | None) -> str:
         """Report the state if it is new, and return it with any advice."""
-        if view is None:
+        if snapshot is None:
             where: tuple[object, ...] = ()
             state = f"Pending: {PENDING_MESSAGE}"
             news = [] if where in self._first_seen else [state]
         else:
-            where = (view["phase"], (view["step"] or {}).get("index"), body["status"].get("code"))
-            snapshot = Snapshot(body=body, view=view)
+            where = (snapshot.phase, snapshot.step and snapshot.step.index, snapshot.status.code)
             summary = summarize_rollout(snapshot)
             remedies = dict.fromkeys(one.remedy for one in summary.gates if one.remedy)
             lines = (*list_progress(summary), *remedies)
@@ -369,7 +360,7 @@ class _Reporter:
             news = self._log.select_lines(snapshot, summary)
         if news:
             inform(f"{self._name}: " + parse_stored("\n  ".join(news)))
-        advice, is_stuck = self._find_obstacle(body, view, self._measure_age(where))
+        advice, is_stuck = self._find_obstacle(snapshot, self._measure_age(where))
         state += ". " + advice if advice else ""
         if is_stuck and where not in self._warned:
             self._warned.add(where)
@@ -379,30 +370,28 @@ class _Reporter:
     def _measure_age(self, key: object) -> float:
         return time.monotonic() - self._first_seen.setdefault(key, time.monotonic())
 
-    def _find_obstacle(
-        self, body: Object, view: RolloutView | None, age: float
-    ) -> tuple[str, bool]:
+    def _find_obstacle(self, snapshot: Snapshot | None, age: float) -> tuple[str, bool]:
         """Return advice for the current state, and whether it is time to warn about it."""
-        if view is None:
+        if snapshot is None:
             doctor = Text("If this persists, run {}", format_hint(self._target, "doctor"))
             return doctor if self._target.traits.runs_pods else "", age >= SLOW_SECONDS
-        wait = read_wait(body["status"])
+        wait = snapshot.wait
         if wait.lead.kind == HoldKind.CLEARANCE:
             approvals = format_hint(self._target, "approvals", self._name)
             return Text("To see the evidence and how to approve, run {}", approvals), True
-        is_paused = view["phase"] == "Paused"
+        is_paused = snapshot.phase == "Paused"
         if not (wait.is_routine or wait.is_stalled) and (wait.needs_user or is_paused):
             return name_call(self._name, wait.lead, is_paused=is_paused) or wait.lead.remedy, True
         if wait.lead.kind not in {HoldKind.ANALYSIS, HoldKind.SUSPICION} or not wait.lead.subjects:
-            is_timed = wait.lead.kind in _TIMERS or view["phase"] == Phase.BAKING
+            is_timed = wait.lead.kind in _TIMERS or snapshot.phase == Phase.BAKING
             return "", age >= SLOW_SECONDS and not is_timed
-        counts = [(g["name"], g["samples"]) for g in body["status"].get("gates", ()) if "wait" in g]
-        idle = [self._measure_age((view["attempt"], *count)) >= IDLE_SECONDS for count in counts]
+        counts = [(one.name, one.samples) for one in snapshot.status.gates if one.wait]
+        idle = [
+            self._measure_age((snapshot.status.attempt, *count)) >= IDLE_SECONDS for count in counts
+        ]
         advice = (
             "Gates need traffic, and a quality gate also needs labels: send them with"
             " `client.predict()` and `client.label()`"
         )
-        routes = (
-            one.to_dict(self._target) for one in Snapshot(body=body, view=view).routes if one.words
-        )
+        routes = (one.to_dict(self._target) for one in snapshot.routes if one.words)
         return join_texts(". Or ", (advice, *map(format_route, routes))), any(idle)
