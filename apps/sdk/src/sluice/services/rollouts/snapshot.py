@@ -152,9 +152,9 @@ class Snapshot:
         return sorted(one.name for one in self.status.serving if one.ready and self.is_running)
 
     @property
-    def failed(self) -> dict[str, str]:
-        """Why revisions cannot become ready without a change."""
-        return {one.name: one.message for one in self.status.serving if one.failed}
+    def failed(self) -> list[str]:
+        """The revisions that cannot become ready without a change."""
+        return [one.name for one in self.status.serving if one.failed]
 
     @property
     def weights(self) -> dict[str, int] | None:
