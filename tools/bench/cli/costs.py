@@ -12,9 +12,10 @@ import shutil
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory, TemporaryFile
@@ -42,6 +43,8 @@ class Case:
     """Whether a second call is measured. Each version of the code has its own cached steps."""
     size: int = 0
     """The usual size of the input. The case also runs on `GROWTH` times as much."""
+    base: Callable[[], None] | None = None
+    """Runs before `prepare`, once for all sizes."""
     is_served: bool = False
     """Whether `sluice up` serves `churn`. Its processes count, except for their start."""
 
@@ -83,9 +86,10 @@ def serve(variables: Variables | None = None) -> Iterator[None]:
 
 def read_services() -> tuple[float, float]:
     """Return the CPU seconds so far and the largest size of local mode's processes."""
-    home = str(Path.cwd() / ".sluice")
-    found = psutil.process_iter(["cmdline", "environ", "cpu_times", "memory_info"], ad_value="")
-    own = [one.info for one in found if home in f"{one.info['cmdline']}{one.info['environ']}"]
+    here = str(Path.cwd())
+    found = psutil.process_iter(["cwd", "cmdline", "cpu_times", "memory_info"], ad_value="")
+    others = (one.info for one in found if one.pid != os.getpid())
+    own = [one for one in others if here in f"{one['cwd']}{one['cmdline']}"]
     seconds = sum(sum(one["cpu_times"][:4]) for one in own)
     return seconds, max(one["memory_info"].rss for one in own) / 2**20
 
@@ -102,15 +106,23 @@ def measure(case: Case, variables: Variables) -> tuple[float, float]:
         return own[0] + end[0] - start[0], max(own[1], end[1])
 
 
+def restore(work: Path, steps: Sequence[partial[None]]) -> None:
+    """Enter a folder with the result of these steps. Each runs once, and its result is saved."""
+    saved = work.with_name("-".join(f"{step.func.__name__}{step.args}" for step in steps) or "none")
+    if not steps:
+        saved.mkdir(exist_ok=True)
+    elif not saved.exists():
+        restore(work, steps[:-1])
+        steps[-1]()
+        shutil.copytree(work, saved, symlinks=True)
+    shutil.rmtree(work, ignore_errors=True)
+    os.chdir(shutil.copytree(saved, work, symlinks=True))
+
+
 def run_case(case: Case, size: int, folder: Path, runs: int, before: Path | None) -> Costs:
     """Return the median cost of the script and of each version of the command."""
-    work = folder / f"{case.prepare.__name__}-{size}"
-    prepared = work.with_suffix(".prepared")
-    if not prepared.exists():
-        work.mkdir()
-        os.chdir(work)
-        case.prepare(*[size] if size else [])
-        shutil.copytree(work, prepared, symlinks=True)
+    steps = [partial(case.base)] if case.base else []
+    steps.append(partial(case.prepare, size) if size else partial(case.prepare))
     versions: dict[str, Variables] = {"now": {}}
     if before:
         sources = (one for depth in ("*/src", "*/*/src") for one in before.glob(depth))
@@ -118,8 +130,7 @@ def run_case(case: Case, size: int, folder: Path, runs: int, before: Path | None
     names = ["script", *versions] if case.script else [*versions]
     costs: dict[str, list[tuple[float, float]]] = {name: [] for name in names}
     for name in names * runs:
-        shutil.rmtree(work)
-        os.chdir(shutil.copytree(prepared, work, symlinks=True))
+        restore(folder / "work", steps)
         is_script = name == "script"
         costs[name].append(run(python(case.script)) if is_script else measure(case, versions[name]))
     return {name: [*map(median, zip(*some, strict=True))] for name, some in costs.items()}

@@ -1,5 +1,6 @@
 """The cases of `everyday.py` that run at two sizes: explanations, own code, forecasts and more."""
 
+from functools import partial
 from pathlib import Path
 
 from costs import Case, python, run, run_python, serve
@@ -16,7 +17,7 @@ t = pd.DataFrame({
 risk = 2 * t.x0 - t.x1 + t.age / 50 - 1
 t['churn'] = np.where(risk + r.normal(size=n) > 0, 'yes', 'no')
 if 'days' in sys.argv:
-    t['day'] = pd.Timestamp('2025-01-01') + pd.to_timedelta(np.arange(n) * 120 // n, 'D')
+    t['day'] = pd.Timestamp('2025-01-01') + pd.to_timedelta(np.arange(n) * 40 // n, 'D')
 if 'text' in sys.argv:
     t['note'] = [' '.join(one) for one in r.choice(words, (n, 12))]
 if 'predictions' in sys.argv:
@@ -52,7 +53,7 @@ def drop_young(rows):
 def is_accurate(rows):
     return bool((rows.prediction == rows.churn).mean() > 0.6)
 """
-OWN_STEPS = "steps: [{function: shop.drop_young}]\nchecks: {own: [shop.is_accurate]}\n"
+ADD_STEPS = r"s/^checks: {/steps: [{function: shop.drop_young}]\n&own: [shop.is_accurate], /"
 READ = "import numpy as np, pandas as pd; t = pd.read_csv('t.csv')\n"
 SDK = f"import sluice; {READ}"
 GROUP_ERRORS = f"""{READ}loss = (t.new != t.churn).astype(int) - (t.old != t.churn)
@@ -68,7 +69,7 @@ F1 = """from sklearn.metrics import f1_score
 y, a, b = (t[['churn', 'old', 'new']] == 'yes').to_numpy().T
 """
 OWN_METRIC = f"{SDK}{F1}print(sluice.compare(y, a, b, metric=f1_score))"
-BOOTSTRAP = f"""{READ}{F1}draws = (np.random.randint(len(y), size=len(y)) for _ in range(1000))
+BOOTSTRAP = f"""{READ}{F1}draws = (np.random.randint(len(y), size=len(y)) for _ in range(200))
 print(np.quantile([f1_score(y[i], a[i]) - f1_score(y[i], b[i]) for i in draws], [0.05, 0.95]))
 """
 PIPELINE = """t = t.drop(columns='customer_id')
@@ -97,8 +98,9 @@ t = pd.read_csv('live.csv'); labels = t.pop('churn'); ids = []
 model = Predictor(f"http://127.0.0.1:{open('port').read()}", 'churn')
 rows = t.drop(columns='customer_id').to_dict('records')
 for start in range(0, len(t), 10):
-    ids += [one.request_id for one in model.predict_many(rows[start:start + 10])]
-pd.DataFrame({'request_id': ids, 'label': labels}).to_csv('labels.csv', index=False)
+    ids += [(one.request_id, one.row) for one in model.predict_many(rows[start:start + 10])]
+sent = pd.DataFrame(ids, columns=['request_id', 'row'])
+sent.assign(label=labels).to_csv('labels.csv', index=False)
 """
 LABEL = """
 import pandas as pd; t = pd.read_csv('scored.csv')
@@ -108,8 +110,13 @@ INIT = "sluice init churn --from t.csv --target churn"
 INIT_FUNCTION = f"{INIT} --function shop.py:fit"
 APPLY = "sluice apply -f churn.yaml"
 RELEASE = f"sed -i s,churn/1,churn/2, churn.yaml && {APPLY}"
+WAIT = """timeout 4m sh -c 'until grep -qr "{}" .sluice/{}; do sleep 1; done'"""
+SHADOW = f"{RELEASE} && {WAIT.format('request_mirror', 'envoy')} && {python(SEND)}"
+BACKTEST = "sluice rollout backtest churn live.csv | grep north"
+UPLOAD = "sluice ledger label labels.csv"
+REASONS = "sluice predict models:/churn/1 live.csv -o scored.csv --reasons"
 EXPLAIN = "sluice rollout watch churn --timeout 3m && sluice rollout explain churn | grep north"
-DIAGNOSE = """timeout 240 sh -c 'until grep -qr "added error" .sluice/objects; do sleep 1; done'"""
+DIAGNOSE = WAIT.format("added error", "objects")
 FORECAST = "sluice init sales --from t.csv --target sales --series store --horizon 7d"
 PREDICT = "sluice predict churn live.csv -o scored.csv --subject-column customer_id"
 
@@ -119,15 +126,14 @@ def write_predictions(rows: int) -> None:
     run_python(CUSTOMERS, "t.csv", rows, 0.05, "predictions")
 
 
-def write_code(rows: int) -> None:
+def write_code(rows: int, *extras: str) -> None:
     """Write a table, and a module with a training function, a step and a check."""
-    run_python(CUSTOMERS, "t.csv", rows, 0.002)
+    run_python(CUSTOMERS, "t.csv", rows, 0.002, *extras)
     Path("shop.py").write_text(OWN_CODE)
-    Path("steps.yaml").write_text(OWN_STEPS)
 
 
 def write_history(rows: int) -> None:
-    """Write the rows of 120 days."""
+    """Write the rows of 40 days."""
     run_python(CUSTOMERS, "t.csv", rows, 0.05, "days")
 
 
@@ -136,31 +142,28 @@ def write_sales(series: int) -> None:
     run_python(SALES, series)
 
 
-def deploy() -> None:
-    """Serve the first version once, with recorded inputs."""
-    run("sluice rollout init churn && sed -i 's/^spec:/&\\n  recording: {}/' churn.yaml")
+def deploy_function() -> None:
+    """Deploy a training function's model, and register a version that is wrong in the north."""
+    write_code(2000, "text")
+    run(f"{INIT_FUNCTION} && sluice train && sluice rollout init churn")
+    run("sed -i 's/^spec:/&\\n  recording: {}/' churn.yaml")
     with serve():
         run(f"{APPLY} && sluice rollout watch churn")
-
-
-def deploy_function(rows: int) -> None:
-    """Deploy a training function's model, and register a version that is wrong in the north."""
-    write_code(2000)
-    run_python(CUSTOMERS, "live.csv", rows, 0.2)
-    run(f"{INIT_FUNCTION} && sluice train")
-    deploy()
     run("sed -i \"s/wrong_in=''/wrong_in='north'/\" shop.py && sluice train")
 
 
-def score_texts(rows: int) -> None:
-    """Deploy a model with a text input, record a batch, and write labels with a new class."""
-    run_python(CUSTOMERS, "t.csv", 2000, 0.05, "text")
+def write_requests(rows: int) -> None:
+    """Write labelled rows with a text."""
     run_python(CUSTOMERS, "live.csv", rows, 0.2, "text")
-    run(f"{INIT} && sluice train")
-    deploy()
-    run(f"{PREDICT} && {python(LABEL)} && head -n {rows // 100 + 1} live.csv > few.csv")
 
 
+def record_batch(rows: int) -> None:
+    """Record the predictions of a batch, and write labels with a new class."""
+    write_requests(rows)
+    run(f"{PREDICT} && {python(LABEL)}")
+
+
+Deployed = partial(Case, base=deploy_function, size=5000)
 FEATURE_CASES = {
     "explain": Case(
         write_predictions,
@@ -173,7 +176,7 @@ FEATURE_CASES = {
     "own-pipeline": Case(write_code, python(OWN_PIPELINE), FIT_PIPELINE, size=10_000),
     "own-function": Case(
         write_code,
-        f"{INIT_FUNCTION} && cat steps.yaml >> sluice.yaml && sluice train",
+        f"{INIT_FUNCTION} && sed -i '{ADD_STEPS}' sluice.yaml && sluice train",
         FIT_FUNCTION,
         size=10_000,
     ),
@@ -186,26 +189,12 @@ FEATURE_CASES = {
     "history": Case(
         write_history,
         "sluice rehearse --history t.csv --target churn --time day --label-delay 1d",
-        size=4000,
+        size=2000,
     ),
-    "backtest": Case(
-        deploy_function,
-        f"{RELEASE} && sluice rollout backtest churn live.csv | grep north",
-        size=5000,
-        is_served=True,
-    ),
-    "rollback": Case(
-        deploy_function,
-        f"{RELEASE} && sleep 15 && {python(SEND)} && sluice ledger label labels.csv && {EXPLAIN}",
-        size=5000,
-        is_served=True,
-    ),
-    "text-drift": Case(score_texts, PREDICT.replace("scored", "again"), size=10_000),
-    "reasons": Case(
-        score_texts, "sluice predict models:/churn/1 few.csv -o o.csv --reasons", size=10_000
-    ),
-    "diagnosis": Case(
-        score_texts, f"sluice ledger label labels.csv && {DIAGNOSE}", size=10_000, is_served=True
-    ),
-    "erase-recorded": Case(score_texts, "sluice erase l-4767 --yes", size=10_000),
+    "reasons": Deployed(write_requests, REASONS, size=200),
+    "text-drift": Deployed(write_requests, PREDICT),
+    "erase-recorded": Deployed(record_batch, "sluice erase l-4767 --yes"),
+    "diagnosis": Deployed(record_batch, f"{UPLOAD} && {DIAGNOSE}", is_served=True),
+    "backtest": Deployed(write_requests, f"{RELEASE} && {BACKTEST}", is_served=True),
+    "rollback": Deployed(write_requests, f"{SHADOW} && {UPLOAD} && {EXPLAIN}", is_served=True),
 }
