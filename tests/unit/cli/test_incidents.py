@@ -4,10 +4,8 @@ import json
 import re
 
 import pytest
-from sluice.services.monitor.incidents import append_action
-from sluice_core.api.incident import MAX_ACTIONS, IncidentAction, IncidentVerb
+from sluice_core.api.incident import MAX_ACTIONS
 from sluice_kube.resources import INCIDENT
-from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.kube.folder import FolderApiServer
 from sluice_operator.local_mode.home import Home
 from support.cli.command_line import sluice
@@ -28,8 +26,9 @@ def run(home, *words):
     return sluice(home.root.parent, "incidents", *words, LOGNAME="ann")
 
 
-def note(text):
-    return IncidentAction(verb=IncidentVerb.NOTE, by="bob", reason=text)
+def note(home, text):
+    done = run(home, "note", "churn-1", "-m", text)
+    assert done.returncode == 0, done.stderr
 
 
 def read_actions(home):
@@ -94,19 +93,24 @@ def test_an_invalid_action_is_refused(home, words, code, names):
 
 
 def test_an_incident_full_of_notes_can_still_be_closed(home):
-    for number in range(MAX_ACTIONS - 1):
-        append_action(home.rollouts, "churn-1", note(str(number)))
+    note(home, "first")
+    body = home.objects.get(INCIDENT, "default", "churn-1")
+    body["spec"]["actions"] *= MAX_ACTIONS - 2
+    home.objects.replace(INCIDENT, body)
+    note(home, "last")
     assert_error(run(home, "note", "churn-1", "-m", "more").stderr, "TooManyActions", "`close`")
     assert run(home, "close", "churn-1").returncode == 0
     assert_error(run(home, "note", "churn-1", "-m", "more").stderr, "TooManyActions", MAX_ACTIONS)
 
 
-def test_a_conflicting_write_is_retried(home):
-    class Overtaken(FolderApiServer):
-        def replace(self, kind, body):
-            append_action(home.rollouts, "churn-1", note("faster"))
-            return super().replace(kind, body)
+def test_a_conflicting_write_is_retried(home, monkeypatch):
+    write = FolderApiServer.replace
 
-    place = Rollouts(cluster=Overtaken(home.objects.root, [INCIDENT]), namespace="default")
-    append_action(place, "churn-1", note("slower"))
+    def overtake(*arguments):
+        monkeypatch.setattr(FolderApiServer, "replace", write)
+        note(home, "faster")
+        return write(*arguments)
+
+    monkeypatch.setattr(FolderApiServer, "replace", overtake)
+    note(home, "slower")
     assert [one["reason"] for one in read_actions(home)] == ["faster", "slower"]

@@ -1,18 +1,16 @@
-from datetime import timedelta
+from dataclasses import replace
 
 from sluice_core.phase import Outcome, Phase
-from sluice_core.types import Event
+from sluice_core.types import Event, Routes, Verdict
+from sluice_judge.evidence import Evidence
+from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.rules.result import (
     add_to_history,
-    enter_phase,
     pause_rollout,
     start_rollback,
-    stay,
-    undo_promotion,
-    with_event,
 )
 from sluice_operator.rollout.status import Attempt, PauseReason, PendingRollback
-from support.rollout.specs import CANDIDATE, NOW, STABLE, spec, status
+from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status
 
 
 def past(number):
@@ -26,26 +24,36 @@ def past(number):
     )
 
 
+def harmed(**changes):
+    gates = dict(status().gates)
+    gates["slo"] = replace(gates["slo"], evidence=Evidence(verdict=Verdict.HARM, windows=3))
+    return status(gates=gates, **changes)
+
+
 def test_stay_changes_only_the_message():
-    result = stay(status(), "Waiting")
-    assert result.status == status(message="Waiting")
-    assert result.events == ()
+    before = status(phase=Phase.TERMINATING, steady_since=NOW)
+    decision = decide(spec(), before, replace(sight(routes=before.routing.routes), deleted=True))
+    assert decision.status.message.code == "Deleted"
+    assert decision.status == replace(before, message=decision.status.message)
+    assert decision.events == ()
 
 
 def test_an_event_also_sets_the_status_message():
-    result = with_event(status(), NOW, "Resumed", "Going on", warning=True)
-    assert result.status.message == "Going on"
-    assert result.events == (Event(at=NOW, reason="Resumed", message="Going on", warning=True),)
+    decision = decide(spec(), harmed(), sight())
+    cause = decision.status.retreat.cause
+    assert decision.status.message == cause
+    assert decision.events == (Event(at=NOW, reason="RollingBack", message=cause, warning=True),)
 
 
 def test_entering_a_phase_sets_its_start_time():
-    moved = enter_phase(status(), Phase.PROMOTING, NOW)
-    assert (moved.phase, moved.since) == (Phase.PROMOTING, NOW)
+    moved = decide(spec(), harmed(), sight()).status
+    assert (moved.phase, moved.since) == (Phase.ROLLING_BACK, NOW)
 
 
 def test_reentering_a_phase_keeps_its_start_time():
-    before = status()
-    assert enter_phase(before, before.phase, NOW + timedelta(hours=1)) is before
+    before = status(step=2)
+    after = decide(spec(), before, sight()).status
+    assert (after.step, after.phase, after.since) == (3, before.phase, before.since)
 
 
 def test_a_pause_keeps_weight_and_step():
@@ -71,7 +79,7 @@ def test_a_rollback_removes_all_candidate_traffic_and_records_the_cause():
 
 
 def test_an_undo_swaps_the_revisions_and_removes_the_promotion_from_history():
-    baking = status(
+    baking = harmed(
         phase=Phase.BAKING,
         stable=CANDIDATE,
         candidate=None,
@@ -79,11 +87,11 @@ def test_an_undo_swaps_the_revisions_and_removes_the_promotion_from_history():
         weight=0,
         history=(past(1), past(2)),
     )
-    after = undo_promotion(baking, NOW, "harm").status
+    after = decide(spec(), baking, sight(routes=Routes(weights={CANDIDATE.name: 100}))).status
     assert (after.stable, after.candidate, after.previous) == (STABLE, CANDIDATE, None)
     assert after.history == (past(1),)
     assert after.routing.routes.weights == {STABLE.name: 100}
-    assert after.retreat == PendingRollback(outcome=Outcome.UNDONE, cause="harm")
+    assert (after.retreat.outcome, after.retreat.cause.params["gate"]) == (Outcome.UNDONE, "slo")
 
 
 def test_the_history_is_limited_and_has_the_newest_last():
