@@ -97,8 +97,8 @@ import pandas as pd; from sluice_client import Predictor
 t = pd.read_csv('live.csv'); labels = t.pop('churn'); ids = []
 model = Predictor(f"http://127.0.0.1:{open('port').read()}", 'churn')
 rows = t.drop(columns='customer_id').to_dict('records')
-for start in range(0, len(t), 10):
-    ids += [(one.request_id, one.row) for one in model.predict_many(rows[start:start + 10])]
+for start in range(0, len(t), 25):
+    ids += [(one.request_id, one.row) for one in model.predict_many(rows[start:start + 25])]
 sent = pd.DataFrame(ids, columns=['request_id', 'row'])
 sent.assign(label=labels).to_csv('labels.csv', index=False)
 """
