@@ -141,3 +141,8 @@ def test_kubectl_completion_prints_the_choices_and_a_directive():
     words = [sys.executable, "-c", program, "rollout", "pa"]
     done = subprocess.run(words, capture_output=True, text=True, check=True)
     assert done.stdout == "pause\n:0\n"
+
+
+def test_an_invalid_choice_is_reported_without_the_prefix_of_pydantic():
+    done = CliRunner().invoke(app, ["rollout", "list", "-o", "jsn"])
+    assert "'-o': 'jsn' is not one of" in done.stderr

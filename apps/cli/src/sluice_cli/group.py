@@ -71,7 +71,9 @@ class Group(TyperGroup):
             if hasattr(error, "format_message"):
                 from sluice.services.messages.text import hide_passwords
 
-                vars(error)["message"] = hide_passwords(vars(error).get("message", ""))
+                # Typer passes on the prefix of pydantic's message.
+                message = vars(error).get("message", "").removeprefix("Value error, ")
+                vars(error)["message"] = hide_passwords(message)
             raise
 
     def resolve_command(  # type: ignore[explicit-override]  # from 3.12 on
