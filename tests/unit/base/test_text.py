@@ -7,7 +7,7 @@ from string import Formatter
 
 import pytest
 from sluice_base.errors import CodedError, InvalidValueError, load_error
-from sluice_base.text import USE_CLUSTER, Text, format_part, get_text, join_texts
+from sluice_base.text import USE_CLUSTER, Text, format_part, get_text, join_names, join_texts
 from support.house import ROOT
 
 HINT = Text("run {sluice up}, pass {--home DIR}, or {}", USE_CLUSTER)
@@ -57,3 +57,8 @@ def test_every_template_has_a_value_for_each_field():
             fields = [field for _, field, _, _ in Formatter().parse(template.value)]
             assert fields.count("") == len(values), template.value
             assert all(one.startswith(("-", "sluice ")) for one in fields if one), template.value
+
+
+@pytest.mark.parametrize(("names", "text"), [("abc", "a, b, c"), ("abcd", "a, b and 2 more")])
+def test_a_list_names_a_single_remaining_item(names, text):
+    assert join_names(names, 2) == text

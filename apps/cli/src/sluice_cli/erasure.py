@@ -11,6 +11,7 @@ from sluice.services.erasure import procedure
 from sluice.services.erasure.receipt import Erasure, ErasureReceipt, ErasureStatus
 from sluice.services.erasure.subject_file import parse_subject_file
 from sluice.services.messages.text import format_count
+from sluice_base.text import join_names
 
 from sluice_cli.options import Output
 from sluice_cli.output import print_json, print_progress, print_result, print_text
@@ -93,10 +94,9 @@ def _print_receipt(
         for line in filter(None, (store.problem, *store.gaps, *store.notes, *learned)):
             write(f"  {'':{width}}  {line}")
     if unknown:
-        more = f" and {len(unknown) - _MAX_SHOWN:,} more" if len(unknown) > _MAX_SHOWN else ""
         is_searched = all(one.is_searched for one in receipt.stores)
         title = "Unknown, check the spelling" if is_searched else "Not found in the searched places"
-        print_progress(f"{title}: {', '.join(unknown[:_MAX_SHOWN])}{more}")
+        print_progress(f"{title}: {join_names(unknown, _MAX_SHOWN)}")
     write("Not reached:")
     for place in receipt.unreached:
         write(f"  {place}")

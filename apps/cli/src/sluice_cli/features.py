@@ -11,6 +11,7 @@ import typer
 from sluice.services.features.results import FeatureValues, FeatureView
 from sluice.services.messages.durations import format_seconds
 from sluice.services.messages.text import format_count
+from sluice_base.text import join_names
 from sluice_base.times import format_timestamp
 
 from sluice_cli.options import Output
@@ -111,7 +112,6 @@ def print_pruned(views: Sequence[FeatureView], output: Output, *, dry_run: bool)
 
 def _format_row(view: FeatureView) -> list[str]:
     age = (datetime.now(UTC) - view.as_of).total_seconds() if view.as_of else None
-    more = f" and {len(view.used_by) - MAX_USERS} more" if view.used_by[MAX_USERS:] else ""
     return [
         view.name,
         view.short_digest,
@@ -120,7 +120,7 @@ def _format_row(view: FeatureView) -> list[str]:
         format_seconds(age),
         _format_time(view.newest_event),
         *("-" if count is None else f"{count:,}" for count in (view.keys, view.late_events)),
-        ", ".join(view.used_by[:MAX_USERS]) + more or "-",
+        join_names(view.used_by, MAX_USERS) or "-",
     ]
 
 

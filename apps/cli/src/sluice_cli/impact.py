@@ -6,6 +6,7 @@ from typing import Any, TypeVar
 from rich.progress import track
 from rich.text import Text
 from sluice.services.impact.trace import format_coverage
+from sluice_base.text import join_names
 
 from sluice_cli.output import TitledPanel, console, err_console, render_table
 
@@ -48,5 +49,4 @@ def _group_models(models: Sequence[Plain]) -> Iterator[tuple[str, str, str]]:
         versions = groups.setdefault((name + slash, one["role"], one["why"]), [])
         versions.append(" @".join([version, *one["aliases"]]))
     for (name, role, why), versions in sorted(groups.items()):
-        more = f" and {len(versions) - MAX_VERSIONS} more" if versions[MAX_VERSIONS:] else ""
-        yield f"{name}{', '.join(versions[:MAX_VERSIONS])}{more}", role, why
+        yield name + join_names(versions, MAX_VERSIONS), role, why

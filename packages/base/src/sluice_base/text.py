@@ -95,9 +95,10 @@ def names_option(text: str) -> bool:
 
 
 def join_names(names: Sequence[object], most: int) -> str:
-    """List the first names and count the rest, as in "a, b and 3 more"."""
-    more = f" and {len(names) - most} more" if len(names) > most else ""
-    return ", ".join(map(str, names[:most])) + more
+    """List the first names and count the rest, as in "a, b and 3 more". A rest of one is named."""
+    if len(names) <= most + 1:
+        return ", ".join(map(str, names))
+    return f"{', '.join(map(str, names[:most]))} and {len(names) - most:,} more"
 
 
 def format_size(size: float, space: str = " ") -> str:

@@ -8,6 +8,7 @@ import pandas as pd
 import pytest
 from sklearn.ensemble import RandomForestClassifier
 from sklearn.svm import LinearSVC
+from sluice.services.serving.reasons import Reasons
 from sluice_components.predict.reasons import Explainer
 from sluice_package.package import ModelPackage
 from sluice_package.predictor import Predictor
@@ -95,3 +96,9 @@ def test_a_row_keeps_its_prediction_if_the_model_fails_on_similar_rows(tmp_path)
     assert written["prediction"].tolist() == [0, 1]
     assert written["reason_age"].isna().tolist() == [True, False]
     assert written["reason_amount"][1] == 0
+
+
+@pytest.mark.parametrize(("inputs", "end"), [("ab", "a +100, b +100"), ("abc", "2 more +200")])
+def test_a_single_remaining_input_is_named(inputs, end):
+    found = Reasons(prediction=1, subject="x", baseline=0, contributions=dict.fromkeys(inputs, 100))
+    assert found.describe(most=1).endswith(end)

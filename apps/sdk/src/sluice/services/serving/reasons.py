@@ -63,8 +63,9 @@ class Reasons:
 
     def describe(self, most: int = 5) -> str:
         """Return a sum such as `probability of yes 0.81 = baseline 0.27, tenure +0.54`."""
-        shown, rest = [*self.contributions.items()][:most], [*self.contributions.values()][most:]
-        shown += [(f"{len(rest)} more", sum(rest))] if rest else []
+        shown, rest = [*self.contributions.items()], [*self.contributions.values()][most:]
+        if len(rest) > 1:
+            shown[most:] = [(f"{len(rest)} more", sum(rest))]
         terms = "".join(f", {name} {self.format_number(one, '+')}" for name, one in shown)
         total, baseline = map(self.format_number, (self.total, self.baseline))
         return f"{self.subject} {total} = baseline {baseline}{terms}"
