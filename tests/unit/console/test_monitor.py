@@ -304,6 +304,18 @@ def test_a_namespace_sees_only_its_own_views_of_a_shared_store(shop, monkeypatch
     assert rows[0].users == [("fraud (stable)", "fraud"), ("shop (copy)/sluice.yaml", "")]
 
 
+@pytest.mark.parametrize("role", ["", "previous", "undoTarget"])
+def test_an_incident_offers_an_earlier_model_only_if_there_is_one(home, client, role):
+    write_incident(home.objects, signals=["Decay"])
+    if role:
+        body = home.objects.get(MODEL_DEPLOYMENT, "default", "churn")
+        body["status"][role] = body["status"]["stable"]
+        home.objects.replace_status(MODEL_DEPLOYMENT, body)
+    text = client.read(INCIDENT_PAGE)["conclusion"]
+    assert "retrain the model" in text
+    assert ("earlier one" in text) is bool(role)
+
+
 def test_an_error_page_shows_the_hint_apart_from_the_cause(home, client):
     home.objects.put(
         INCIDENT, {"metadata": {"name": "churn-1", "namespace": "default"}, "spec": {}}

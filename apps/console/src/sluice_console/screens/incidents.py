@@ -101,6 +101,7 @@ def _render(
         verbs=incidents.list_verbs(incident),
         seen=incidents.format_seen(incident),
         is_down=is_down(target),
+        has_earlier=incidents.has_earlier_model(target, incident.spec.deployment),
         denial=visit.access.find_denial(incidents.UPDATE_INCIDENTS, namespace, name),
         **HELPERS,
     )

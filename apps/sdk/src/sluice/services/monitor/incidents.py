@@ -17,7 +17,7 @@ from sluice_core.api.incident import (
 )
 from sluice_core.errors import DamagedError, SpecError
 from sluice_kube.errors import ConflictError, ForbiddenError
-from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object, namespace_of
+from sluice_kube.resources import DEPLOYMENT_LABEL, INCIDENT, Object, namespace_of, status_of
 from sluice_operator.controller.rollouts import Rollouts
 from sluice_operator.local_mode.home import NAMESPACE
 
@@ -139,6 +139,14 @@ def get_incident(target: Target, name: str) -> Incident:
     if is_down(target) and _is_open(incident):
         warn(_DOWN)
     return incident
+
+
+def has_earlier_model(target: Target, deployment: str) -> bool:
+    """Return whether a deployment can undo a promotion, as far as the user may read it."""
+    with suppress(SpecError, ForbiddenError):
+        status = status_of(open_rollouts(target).find(deployment))
+        return bool(status.get("previous") or status.get("undoTarget"))
+    return False
 
 
 def read_incidents(place: Rollouts, deployment: str = "") -> tuple[list[Incident], list[str]]:
