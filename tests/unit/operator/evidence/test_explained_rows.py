@@ -84,17 +84,14 @@ def test_amounts_without_recording_have_no_column_to_search(tmp_path):
     assert "spec.recording" in why.notes[0]
 
 
-@pytest.mark.parametrize(
-    ("settings", "result"),
-    [(ACCURACY, "the loss is spread evenly"), (CANARY, "no segment was confirmed")],
-)
-def test_without_a_segment_the_summary_has_the_shift_of_predictions(tmp_path, settings, result):
+@pytest.mark.parametrize("settings", [ACCURACY, CANARY])
+def test_without_inputs_the_summary_has_the_shift_and_claims_no_even_loss(tmp_path, settings):
     labels = np.where(np.arange(50) < 5, "a", "b")
     with open_gate(tmp_path, MANY_CLASSES, **settings) as gate:
         gate.judge(labels, labels, np.full(50, "a"))
         lead, figures = explain(gate).summary.split(", ")
     assert lead == 'The candidate predicts "a" for 100% of 50 rows'
-    assert figures.endswith(f"% for stable and 10% in the labels; {result}.")
+    assert figures.endswith("% for stable and 10% in the labels; no segment was confirmed.")
 
 
 @pytest.mark.parametrize(

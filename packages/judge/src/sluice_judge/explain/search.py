@@ -103,11 +103,11 @@ def explain_loss(rows: LossRows) -> Explanation:
     if findings:
         summary = _summarize(rows, findings)
     elif shift := _describe_shift(rows):
-        result = "the loss is spread evenly" if is_even else "no segment was confirmed"
+        result = "the loss is spread evenly" if is_even and inputs else "no segment was confirmed"
         summary = f"{shift}; {result}." if searched else f"{shift}."
     elif not searched:
         summary = f"No column can show where {subject} is worse."
-    elif is_even:
+    elif is_even and inputs:  # without them, all of the loss can be in an unseen segment
         summary = f"The loss is spread evenly: no segment stands out in {scope}."
     else:
         summary = f"No segment was confirmed in which {subject} is worse, in {scope}."
