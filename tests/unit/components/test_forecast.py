@@ -125,6 +125,7 @@ def test_mostly_zero_sales_are_forecast_by_their_mean(tmp_path):
         ),
         (lambda rows: rows[:10], {}, "TooFewRows", "10 times"),
         (lambda rows: rows.drop(columns="day"), {}, "MissingTimeColumn", "time"),
+        (lambda rows: rows.assign(day="2024 Q2"), {}, "MissingTimeColumn", "first day"),
         (lambda rows: rows.assign(sales=rows["store"] + "s"), {}, "ColumnTypeMismatch", "numeric"),
         (None, {"horizon": "90d"}, "TooFewRows", "225d"),
         (None, {"horizon": "soon"}, "InvalidDuration", "--horizon"),

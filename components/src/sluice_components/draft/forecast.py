@@ -280,6 +280,8 @@ def _check_columns(roles: Sequence[Role], target: ColumnProfile, series: Sequenc
     time = next((role.column.name for role in roles if role.use is Use.TIME), None)
     if time is None:
         hint = Text("name the column with {--time}")
+        if not any(role.column.type is ColumnType.TIMESTAMP for role in roles):
+            hint = Text("write each period as its first day, such as 2024-04-01 for 2024 Q2")
         raise DataError("a forecast needs a time in every row", hint=hint, code="MissingTimeColumn")
     others = (role.column for role in roles if role.column.name not in {target.name, time})
     keys = [one.name for one in others if one.type in {ColumnType.STRING, ColumnType.INTEGER}]

@@ -63,7 +63,7 @@ def choose_row_time(
             f"--time: {stated!r} is not a column with a time in every row",
             hint=f"use {' or '.join(names)}"
             if names
-            else "state its format with --source dates=PATTERN",
+            else "state its format with --source dates=PATTERN; write a quarter as its first day",
             code="MissingTimeColumn",
         )
     cutoff = next(filter(_CUTOFF.search, names), None) if has_links else None
