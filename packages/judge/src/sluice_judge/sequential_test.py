@@ -119,19 +119,21 @@ class MixtureTest(ABC):
         """See `SequentialTest`. A row's result is bit-identical at any batch size."""
         plain = np.array([self.counts(test, window) for window in windows], dtype=np.float64)
         counts = self.allow_for_offsets(plain, windows)
-        factors, safe_factors = self.harm(test, counts), self.safe(test, plain)
+        factors = self.harm(test, counts)
         harm = np.array([one.harm for one in evidence]) + factors
         wealth: dict[str, Iterable[Any]] = {"harm": rows(harm)}
         if test.max_burst:
             sums = np.array([one.bursts or NO_BURST_SUMS for one in evidence])
             wealth["bursts"] = rows(add_burst_sums(sums, self.select_series(plain), plain))
-            if test.max_burst > 1:
-                factors, safe_factors = self.allow_for_bursts(test, counts, sums)
-                if counts is not plain:
-                    safe_factors = self.allow_for_bursts(test, plain, sums)[1]
+        if test.max_burst > 1:
+            factors, safe_factors = self.allow_for_bursts(test, counts, sums)
+            if counts is not plain:
+                safe_factors = self.allow_for_bursts(test, plain, sums)[1]
+        else:
+            safe_factors = self.safe(test, plain)
         # Dropping the losses too would favour a candidate whose failures come in bursts.
-        unsteady = [bool(one.offset and one.offset.is_unsteady) for one in windows]
-        safe_factors[unsteady] = np.minimum(safe_factors[unsteady], 0.0)
+        if any(unsteady := [bool(one.offset and one.offset.is_unsteady) for one in windows]):
+            safe_factors[unsteady] = np.minimum(safe_factors[unsteady], 0.0)
         safe = np.array([one.safe for one in evidence]) + safe_factors
         wealth["safe"] = rows(safe)
         if (below := self.harm_other_side(test, counts)) is not None:
