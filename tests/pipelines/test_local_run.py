@@ -18,7 +18,7 @@ from sluice_pipelines.runner import TrainingResult, run_local
 from sluice_pipelines.settings import STEPS, ClusterSettings
 from sluice_pipelines.train import ClusterTarget, training_pipeline
 from sluice_pipelines.workspace import Workspace
-from support.data.training_projects import tumour_project, tumour_rows
+from support.data.training_projects import tumour_project, tumour_rows, write_tumour_project
 from support.eventually import eventually
 from support.kubeflow.local_runner import use_local_kubeflow
 from support.messages import assert_message, raises
@@ -27,6 +27,18 @@ from support.servers.webhook import listener
 pytestmark = pytest.mark.integration
 
 NAME = "tumours"
+
+
+def test_an_unchanged_project_imports_neither_scikit_learn_nor_mlflow(tmp_path, monkeypatch):
+    write_tumour_project(tmp_path)
+    train = [Path(sys.executable).with_name("sluice"), "train"]
+    subprocess.run(train, cwd=tmp_path, check=True)
+    monkeypatch.setenv("PYTHONPROFILEIMPORTTIME", "1")
+
+    again = subprocess.run(train, cwd=tmp_path, check=True, capture_output=True, text=True)
+
+    names = (line.rpartition(" ")[2].partition(".")[0] for line in again.stderr.splitlines())
+    assert {*names} & {"sluice", "sklearn", "mlflow"} == {"sluice"}
 
 
 def test_a_version_is_registered_under_its_alias(laptop):

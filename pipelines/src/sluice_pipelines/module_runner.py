@@ -61,14 +61,15 @@ LIBRARIES: Final = (
 )
 """The modules needed by the steps that rerun whenever a parameter changes, including those that
 libraries import on first use."""
-SHARED_LIBRARIES: Final = (
-    "sklearn.ensemble",
+RUNNER_LIBRARIES: Final = (
     "sluice_components.hints",
     "sluice_components.project.load",
     "sluice_components.ingest.fingerprint",
     "sluice_pipelines.runner",
 )
 """The modules that the training program needs as well as its steps."""
+SHARED_LIBRARIES: Final = ("sklearn.ensemble", *RUNNER_LIBRARIES)
+"""Those of a training program that also has to check the project's estimator."""
 _REUSED_BYTES: Final = 31 * 2**20
 """Once a block of this size was freed, glibc keeps smaller ones for reuse. Otherwise, a fit on a
 wide table maps its histograms again for every tree.

@@ -43,6 +43,11 @@ class Workspace:
         return self.root / "cache"
 
     @property
+    def checked(self) -> Path:
+        """The file with the digest of the estimators that were last trained."""
+        return self.cache / "estimators"
+
+    @property
     def reports(self) -> Path:
         """The folder of reports, with each version's report and quarantined rows in a subfolder."""
         return self.root / "reports"

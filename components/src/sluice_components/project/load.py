@@ -20,17 +20,19 @@ _REASON: Final = 8
 """Compressed size of the selection reason for one feature, in characters."""
 
 
-def load_project(path: Path | str) -> Project:
+def load_project(path: Path | str, passed: str = "") -> Project:
     """Load a project file and run all checks that do not need its data.
+
+    `passed` is the result of `digest_estimators` for a project that was loaded before.
 
     Raises:
         ProjectError: With a line per problem, in the order of the file, as
             `sluice.yaml:12:1: tagret: 'tagret' is not a key of the project; did you mean 'target'?`
     """
-    return build_project(read_document(Path(path), lists_repeated=True), Path(path).parent)
+    return build_project(read_document(Path(path), lists_repeated=True), Path(path).parent, passed)
 
 
-def build_project(document: Document, folder: Path) -> Project:
+def build_project(document: Document, folder: Path, passed: str = "") -> Project:
     """Check a parsed project file that belongs in `folder`, and return its project.
 
     Raises:
@@ -45,7 +47,7 @@ def build_project(document: Document, folder: Path) -> Project:
     sections = {name: _read_code(one, (name,), folder, unfit) for name, one in sections.items()}
     problems = [
         *document.repeated,
-        *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections)]),
+        *shared.locate([*unread, *shape.problems, *unfit, *find_conflicts(sections, passed)]),
         *_find_step_problems(sections),
     ]
     if problems:

@@ -16,6 +16,7 @@ from sluice_package.objective import (
 )
 from sluice_package.schema import Column, ColumnType
 
+from sluice_components.environment import digest_json, environment
 from sluice_components.errors import KeyPath, Problem
 from sluice_components.project.checks import (
     Acceptance,
@@ -66,11 +67,23 @@ _FEATURE_TYPES = {
 }
 
 
-def find_conflicts(sections: Sections) -> Found:
-    """Run every check whose sections are valid, and yield the problems."""
+def find_conflicts(sections: Sections, passed: str = "") -> Found:
+    """Run every check whose sections are valid, and yield the problems.
+
+    The checks that import an estimator's library are slow. They are skipped if `passed` is the
+    result of `digest_estimators` for the same sections.
+    """
+    is_known = passed and passed == digest_estimators(sections)
+    skipped = {check_estimator, check_task, check_search} if is_known else ()
     for needs, check in CHECKS:
-        if all(need in sections for need in needs):
+        if check not in skipped and all(need in sections for need in needs):
             yield from check(*(sections[need] for need in needs))
+
+
+def digest_estimators(sections: Sections) -> str:
+    """Return a digest of everything that the checks of the estimators depend on."""
+    read = [sections.get(name) for name in ("columns", "target", "estimator", "tune")]
+    return digest_json([repr(read), environment()])
 
 
 def check_schema(columns: tuple[Column, ...]) -> Iterator[Problem]:

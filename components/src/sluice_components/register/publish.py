@@ -5,16 +5,12 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any, Final
 
-import urllib3
-
 from sluice_components.errors import RegistrationError, RegistryUnavailableError
 
 PACKAGE_FOLDER: Final = "package"
 """Path of the package within the artifacts of its run."""
 PUBLISHER_URL: Final = "SLUICE_PUBLISHER_URL"
 """The variable with the address of helm/mlflow/files/publisher.py."""
-_TIMEOUT: Final = urllib3.Timeout(connect=30.0, read=600.0)
-"""In seconds. The publisher responds after the store has copied every file."""
 
 
 def store_package(client: Any, run: str, folder: Path) -> str:
@@ -41,10 +37,13 @@ def store_package(client: Any, run: str, folder: Path) -> str:
 
 
 def _publish(url: str, location: str) -> None:
+    import urllib3  # noqa: PLC0415 - slow, and only here
+
+    timeout = urllib3.Timeout(connect=30.0, read=600.0)  # the store first copies every file
     failure = f"{location}: the publisher at {url} did not store the package"
     hint = "check the container `publisher` of MLflow's Pod"
     try:
-        response = urllib3.request("POST", url, body=location.encode(), timeout=_TIMEOUT)
+        response = urllib3.request("POST", url, body=location.encode(), timeout=timeout)
     except urllib3.exceptions.HTTPError as error:
         raise RegistryUnavailableError(f"{failure}: {error}", hint=hint) from error
     failure += f": {response.data.decode(errors='replace')}"

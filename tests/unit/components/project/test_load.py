@@ -6,6 +6,7 @@ from sluice_components.errors import ProjectError
 from sluice_components.project.features import Features
 from sluice_components.project.load import load_project
 from sluice_components.project.split import TemporalSplit
+from sluice_components.project.validation import digest_estimators
 from support.data.project_problems import assert_problem
 from support.data.project_texts import SOUND, changed, write_project
 from support.messages import assert_message, raises
@@ -33,6 +34,18 @@ def test_a_valid_project_is_read_with_all_its_sections(tmp_path):
     assert project.split == TemporalSplit(method="temporal", holdout=0.2, gap=timedelta(days=1))
     assert project.estimator.parameters == {"C": 1.0}
     assert project.seed == 0
+
+
+def test_estimators_that_passed_are_checked_again_only_after_a_change(tmp_path, monkeypatch):
+    project = load_project(write_project(tmp_path))
+    passed = digest_estimators(dict(project))
+
+    for change in (("C: 1.0", "D: 1.0"), ("months, above: 12, name: loyal", "months")):
+        with pytest.raises(ProjectError) as error:
+            load_project(write_project(tmp_path, changed(change)), passed)
+        assert any(one.path[0] == "estimator" for one in error.value.problems)
+    monkeypatch.delattr("sklearn.linear_model.LogisticRegression")
+    assert load_project(write_project(tmp_path), passed) == project
 
 
 def test_an_explicit_registered_name_overrides_the_project_name(tmp_path):

@@ -1,12 +1,18 @@
 """Trains a project on this machine. Slow imports come late, so the fork server starts first."""
 
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from sluice_pipelines.module_runner import ModuleRunner, fork_module_runner
+from sluice_pipelines.module_runner import (
+    RUNNER_LIBRARIES,
+    SHARED_LIBRARIES,
+    ModuleRunner,
+    fork_module_runner,
+)
 from sluice_pipelines.progress import show_progress
+from sluice_pipelines.workspace import Workspace
 
 from sluice.services.messages.notices import show_steps
 
@@ -25,14 +31,19 @@ def train_locally(
         ProjectError: The project is invalid, or another run is in progress in the workspace.
         PipelineFailedError: A step failed, or the model was refused.
     """
-    # The fork imports the steps' libraries while this process imports the pipeline runner.
-    with nullcontext(runner) if runner else fork_module_runner() as used:
+    checked, passed = Workspace(root=workspace).checked, ""
+    with suppress(OSError, ValueError):  # after an edit, the steps need scikit-learn anyway
+        if checked.stat().st_mtime >= file.stat().st_mtime:
+            passed = checked.read_text("utf-8")
+    shared = RUNNER_LIBRARIES if passed else SHARED_LIBRARIES
+    with nullcontext(runner) if runner else fork_module_runner(shared) as used:
         from sluice_components.project.load import load_project  # noqa: PLC0415
+        from sluice_components.project.validation import digest_estimators  # noqa: PLC0415
         from sluice_pipelines.runner import run_local  # noqa: PLC0415
 
         from sluice.services.training.summary import format_next_step, summarize  # noqa: PLC0415
 
-        project = load_project(file)
+        project = load_project(file, passed)
         with show_steps() as on_progress:
             result = run_local(
                 project,
@@ -42,6 +53,8 @@ def train_locally(
                 runner=used,
                 trainer=trainer,
             )
+        with suppress(OSError):
+            checked.write_text(digest_estimators(dict(project)), "utf-8")
         summary = summarize(result, project)
         advice = format_next_step(result, project.registration.alias, workspace)
         return replace(summary, text=f"{summary.text}\n{advice}")
