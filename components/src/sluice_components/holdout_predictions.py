@@ -11,6 +11,7 @@ from sluice_core.loss import RowLoss
 from sluice_package.contract import PredictionInterval
 from sluice_package.holdout import compute_error_losses
 from sluice_package.portable.output_rule import NO_RULE, OutputRule
+from sluice_package.predictor import predict_is_argmax
 from sluice_package.profile import AnswerProfile
 
 from sluice_components.errors import ModelError
@@ -195,7 +196,9 @@ def predict_holdout(
     ranking = probability
     if ranking is None:
         ranking = _align_classes(_decision(estimator, columns), order, len(classes))
-    if rule.threshold is None:
+    if rule.threshold is None and probability is not None and predict_is_argmax(model):
+        predicted = np.asarray(order)[probability[:, order].argmax(axis=1)]  # as in serving
+    elif rule.threshold is None:
         predicted = _positions(class_texts(np.asarray(estimator.predict(columns))), classes)
     elif probability is None:
         raise ModelError(
@@ -257,7 +260,7 @@ def predict_again(model: Any, inputs: pd.DataFrame, known: AnyPredictions) -> An
 
 
 def rank_again(model: Any, inputs: pd.DataFrame, known: Predictions) -> Predictions:
-    """Recompute only the `ranking` of `known` for other inputs, which is half the work."""
+    """Recompute only the `ranking` of `known` for other inputs, without the classes."""
     order = [known.classes.index(class_text(value)) for value in model.classes_]
     score = _decision if known.probability is None else _probability
     scores = score(*_transform_inputs(model, inputs))

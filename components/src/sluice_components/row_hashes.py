@@ -27,7 +27,7 @@ def dump_row_hashes(project: Project, rows: pd.DataFrame) -> bytes | None:
     """
     if project.owner or project.features.text or any(one.personal for one in project.columns):
         return None
-    return np.unique(_hash_rows(rows, project.features.names, project.time)).tobytes()
+    return np.sort(pd.unique(_hash_rows(rows, project.features.names, project.time))).tobytes()
 
 
 def find_seen_rows(package: ModelPackage, batches: Iterable[pd.DataFrame]) -> NDArray[np.bool_]:

@@ -132,7 +132,7 @@ def fill_indexes(
     indexes, content = {}, b""
     for name, index in empty:
         hashes = index.hash_rows(rows)
-        distinct = np.unique(hashes[hashes > 0])
+        distinct = np.sort(pd.unique(hashes[hashes > 0]))  # `np.unique` is ten times slower
         kept = distinct[:_SIMILAR_HASHES] if name in SIMILAR else distinct
         facts = {"repeats": float(find_repeated(hashes).mean()), "start": len(content) // 4}
         facts |= {"count": len(kept), "is_sample": len(kept) < len(distinct)}

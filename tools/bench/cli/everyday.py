@@ -62,6 +62,12 @@ def draft_wide() -> None:
     draft(100)
 
 
+def draft_large() -> None:
+    """Write a project with a million rows."""
+    run_python(TABLE, "t.csv", 1_000_000, 0)
+    run(INIT)
+
+
 def deploy() -> None:
     """Train a model, serve it once, and write a million rows to predict."""
     draft()
@@ -83,6 +89,7 @@ CASES = {
     "init-wide": Case(write_wide_table, INIT, DESCRIBE, 2),
     "train": Case(draft, "sluice train", TRAIN, 2),
     "train-wide": Case(draft_wide, "sluice train", TRAIN, 2),
+    "train-large": Case(draft_large, "sluice train", TRAIN, 1.3),
 }
 
 

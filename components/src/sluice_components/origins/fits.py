@@ -3,6 +3,7 @@
 import warnings
 from collections.abc import Sequence
 from datetime import date, timedelta
+from functools import lru_cache
 from typing import Any, Final
 
 import numpy as np
@@ -60,6 +61,7 @@ class Simulator:
         self._has_classes = objective.goal is not Goal.AMOUNT
         self._target = self._project.target.name
         self._models: dict[tuple[date, int, str], Any] = {}
+        self._select = lru_cache(len(variants) + 1)(self._select_known)
 
     def measure(
         self, start: date, end: date, earlier: Sequence[Origin], *, tries_all: bool
@@ -119,7 +121,7 @@ class Simulator:
             "change": round_figure(float(change)),
         }
 
-    def _select(self, origin: date, days: int | None) -> pd.DataFrame:
+    def _select_known(self, origin: date, days: int | None) -> pd.DataFrame:
         return select_recent(
             self._timeline.select_known(origin),
             days,
@@ -130,8 +132,8 @@ class Simulator:
 
     def _predict(self, origin: date, variant: Variant, rows: pd.DataFrame) -> AnyPredictions:
         known, project = self._select(origin, variant.days), self._project
-        optional = project.features.names if project.estimator.class_ else ()
-        empty = [name for name in optional if known[name].isna().all()]
+        optional, counts = project.features.names if project.estimator.class_ else (), known.count()
+        empty = [name for name in optional if not counts[name]]
         features = project.features.without(empty).model_copy(update={"calendar": variant.calendar})
         if (key := (origin, len(known), variant.calendar)) not in self._models:
             settings: dict[str, Any] = {"estimator": project.estimator, "seed": project.seed}

@@ -7,6 +7,7 @@ from typing import Any, Final
 
 import numpy as np
 import pandas as pd
+from numpy.typing import NDArray
 from sluice_package.arrays import Values
 from sluice_package.contract import Contract
 from sluice_package.holdout import OUTCOMES, Calibration, HoldoutPerformance
@@ -63,11 +64,15 @@ def check_baseline(
     inputs, target = select_inputs(holdout, project.features.names), project.target.name
     means = np.array(found.refit.mean_predictions)
     if found.classes:
+        recent, everything = (_count_classes(one[target], found) for one in (holdout, train))
+        shares, is_shifted = recent / recent.sum(), _find_shifts(means, recent, everything - recent)
+        if not is_shifted.any():
+            return known
         classes = list(dict.fromkeys([*found.classes, *map(class_text, model.classes_)]))
         truth = class_texts(holdout[target].to_numpy())
         final = np.array(predict_holdout(model, inputs, truth, classes).means[: len(means)])
-        recent, everything = (_count_classes(one[target], found) for one in (holdout, train))
-        is_outdated = _has_learned_shares(means, final, recent, everything - recent)
+        is_removed = np.abs(shares - final) < MAX_REMAINING * np.abs(shares - means)
+        is_outdated = bool((is_shifted & is_removed).any())
     else:
         truth = holdout[target].to_numpy(dtype=np.float64)
         predicted = predict_numbers(model, inputs, truth, rule=found.output_rule or NO_RULE)
@@ -85,7 +90,7 @@ def _count_classes(labels: pd.Series, found: Evaluation) -> Floats:
     return np.asarray(counts.reindex(found.classes, fill_value=0), dtype=np.float64)
 
 
-def _has_learned_shares(evaluated: Floats, final: Floats, recent: Floats, earlier: Floats) -> bool:
+def _find_shifts(evaluated: Floats, recent: Floats, earlier: Floats) -> NDArray[np.bool_]:
     """Class weights also bias probabilities, so the share of the class must have moved too."""
     shares, before = recent / recent.sum(), earlier / max(earlier.sum(), 1)
     bias, middle = shares - evaluated, (shares + before) / 2
@@ -94,8 +99,7 @@ def _has_learned_shares(evaluated: Floats, final: Floats, recent: Floats, earlie
         STANDARD_ERRORS * np.sqrt(middle * (1 - middle) / recent.sum()),
     )
     has_moved = np.sign(bias) * (shares - before) > limit
-    is_removed = np.abs(shares - final) < MAX_REMAINING * np.abs(bias)
-    return bool(((np.abs(bias) > limit) & has_moved & is_removed).any())
+    return np.asarray((np.abs(bias) > limit) & has_moved, dtype=np.bool_)
 
 
 def _has_learned_level(

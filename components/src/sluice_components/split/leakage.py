@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from datetime import timedelta
 
-import numpy as np
 import pandas as pd
 from sluice_core.text import format_count
 
@@ -35,7 +34,7 @@ def check_leakage(
 def _check_shared_rows(train: pd.DataFrame, holdout: pd.DataFrame) -> None:
     seen = pd.util.hash_pandas_object(train, index=False)
     held = pd.util.hash_pandas_object(holdout[list(train.columns)], index=False)
-    shared = np.isin(held.to_numpy(), seen.to_numpy())
+    shared = held.isin(seen).to_numpy()
     if shared.any():
         example = describe_row(holdout[shared])
         raise LeakageError(
@@ -48,7 +47,7 @@ def _check_shared_rows(train: pd.DataFrame, holdout: pd.DataFrame) -> None:
 
 def _check_shared_owners(train: pd.DataFrame, holdout: pd.DataFrame, by: list[str]) -> None:
     seen, held = (pd.util.hash_pandas_object(part[by], index=False) for part in (train, holdout))
-    shared = np.isin(held.to_numpy(), seen.to_numpy()) & holdout[by].notna().all(axis=1).to_numpy()
+    shared = held.isin(seen).to_numpy() & holdout[by].notna().all(axis=1).to_numpy()
     if shared.any():
         row = describe_row(holdout[shared])
         first = ", ".join(f"{name} {row[name]!r}" for name in by)

@@ -21,11 +21,11 @@ def select_recent(
     """
     if days is None:
         return rows
-    times = rows[time]
+    times, has_gaps = rows[time], rows.isna().any()
     starts = [
         times.nlargest(_STRAY_ROWS).min() - pd.Timedelta(days=days),
         times.nlargest(MIN_ROWS).min(),
-        *(times[rows[name].notna()].max() for name in features.names),
+        *(times[rows[name].notna()].max() for name in features.names if has_gaps[name]),
     ]
     if classes:
         starts += [one.nlargest(MIN_CLASS_ROWS).min() for _, one in times.groupby(rows[classes])]

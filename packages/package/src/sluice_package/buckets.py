@@ -111,7 +111,7 @@ def _count_keys(keys: Keys) -> tuple[Keys, Keys]:
     if keys.size == 0:
         return keys, keys
     lowest = keys.min()
-    if int(keys.max()) - int(lowest) >= MAX_TABLE_SIZE:
+    if int(keys.max()) - int(lowest) >= min(MAX_TABLE_SIZE, 8 * keys.size):
         found, counts = np.unique(keys, return_counts=True)
         return found, counts.astype(np.int64)
     table = np.bincount(np.subtract(keys, lowest, out=keys))
