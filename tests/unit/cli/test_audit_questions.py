@@ -135,6 +135,19 @@ def test_a_revocation_changes_the_present_answer_but_not_the_past(site):
     assert (last["kind"], last["model"]) == ("UnapprovedStable", "churn/2")
 
 
+def test_a_model_without_a_digest_is_found_by_its_name(tmp_path):
+    laptop = AuditedLaptop.at(tmp_path / ".sluice").wants("1").until(Phase.HEALTHY)
+    first = laptop.status.stable.name
+    laptop.wants("2").until(Phase.PROGRESSING)
+    for name in (first, "churn/1", uri("1")):
+        answer = ask(tmp_path, "model", name)
+        assert [one[0] for one in list_models(answer)] == ["churn/1"]
+        assert "DigestNotPinned" in [one["reason"] for one in answer["gaps"]]
+    own, whole = (ask(tmp_path, "log", *words) for words in (["--model", "churn/2"], []))
+    assert 0 < len(json.dumps(own)) < len(json.dumps(whole))
+    assert uri("2") in json.dumps(own)
+
+
 def test_an_unapproved_stable_model_without_a_digest_is_named(tmp_path):
     laptop = AuditedLaptop.at(tmp_path / ".sluice").wants("1").until(Phase.HEALTHY)
     laptop.home.objects.put(GOVERNANCE_POLICY, policy_body(classes={}))

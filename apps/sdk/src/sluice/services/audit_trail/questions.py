@@ -9,7 +9,6 @@ from typing import Any
 from pydantic_core import to_jsonable_python
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text
-from sluice_core.api.server import is_server_uri
 from sluice_kube.resources import Object, status_of
 from sluice_ledger.audit import AuditEntry, AuditKind, AuditQuery
 from sluice_ledger.queries import RequestQuery
@@ -136,7 +135,7 @@ def trace_model(source: AuditSource, model: str, name: str | None = None) -> Mod
         rows = [
             history.describe_last_use(revision, now)
             for history in trail.histories.values()
-            if (revision := history.find_model(digest))
+            if (revision := history.find_model(digest) if digest else _find_named(history, model))
         ]
         training, names = trail.find_origin(digest, "")[1], {"", *(one.name for one in rows)}
         since = training.time if training else None
@@ -178,13 +177,14 @@ def select_entries(trail: AuditTrail, wanted: EntryFilter, cursor: int = 0) -> l
     digest = resolve_model(trail, wanted.model)
     loaded = (one for history in trail.histories.values() for one in history.revisions)
     own = [one for one in loaded if trail.find_origin(one["digest"], one["uri"])[0] == digest]
-    revisions = {one["revision"] for one in own}
+    own = [one for one in own if digest or _is_named(one, wanted.model)]
+    revisions, uris = {one["revision"] for one in own}, {one["uri"] for one in own}
 
     def is_about_model(entry: AuditEntry) -> bool:
         named = {one.get("revision") for one in (entry.data, *entry.data.get("revisions", ()))}
         uri = (entry.data.get("spec") or {}).get("model", {}).get("uri", "")
         found = trail.find_origin(entry.digest, uri)[0] if uri else entry.digest
-        return found == digest or not revisions.isdisjoint(named)
+        return (found == digest if digest else uri in uris - {""}) or bool(revisions & named)
 
     entries = filter(is_about_model, trail.read(replace(query, limit=None)))
     return [one for one in entries if not cursor or one.sequence <= cursor][: query.limit]
@@ -220,8 +220,10 @@ def entry_to_dict(entry: AuditEntry) -> dict[str, Any]:
 def resolve_model(trail: AuditTrail, model: str) -> str:
     """Return the digest for a digest or its beginning, a `models:/` URI, or a revision's name.
 
+    The result is empty for a model that was deployed without a digest, and never registered.
+
     Raises:
-        NotFoundError: The log has no digest for it.
+        NotFoundError: The log has no such model.
         InvalidInputError: The log has several.
     """
     names = [(one.data.get("uri"), one.digest) for one in trail.registrations]
@@ -248,17 +250,24 @@ def resolve_model(trail: AuditTrail, model: str) -> str:
             hint=f"use one of {', '.join(digests)}",
             code="AmbiguousModel",
         )
-    if not digests:
-        has_server = any(is_server_uri(name or "") for name, _ in names)
+    if not digests and not any(_find_named(one, model) for one in trail.histories.values()):
         raise NotFoundError(
-            f"the audit log has no digest for the model {model!r}",
+            f"the audit log has no model {model!r}",
             hint=Text(
                 "use a digest, a revision or models:/NAME/VERSION, as shown by {sluice audit log}"
-                + (". For a server without a digest, use {sluice audit export}" * has_server)
             ),
             code="ModelVersionNotFound",
         )
-    return digests[0]
+    return digests[0] if digests else ""
+
+
+def _find_named(history: DeploymentHistory, model: str) -> Object | None:
+    return next((one for one in reversed([*history.revisions]) if _is_named(one, model)), None)
+
+
+def _is_named(revision: Object, model: str) -> bool:
+    names = {revision[key] for key in ("revision", "uri", "model")} - {""}
+    return not names.isdisjoint({model, f"models:/{model}"})
 
 
 def list_model_gaps(deployments: Sequence[AuditedDeployment]) -> list[AuditGap]:
