@@ -109,7 +109,7 @@ def _format_row(snapshot: Snapshot, *, is_harmed: bool) -> Sequence[str]:
     step, status = snapshot.step, snapshot.status
     return (
         snapshot.name,
-        snapshot.phase + (" (!)" if is_harmed else ""),
+        (snapshot.phase if status.phase else "Pending") + (" (!)" if is_harmed else ""),
         f"{step.index + 1}/{step.total} {step.title}" if step else "",
         f"{status.traffic.desired_weight}%"
         if status.candidate and not snapshot.is_log_only

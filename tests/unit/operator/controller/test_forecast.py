@@ -97,7 +97,7 @@ def test_a_gate_that_needs_more_labels_asks_for_them_unless_they_are_expected(tm
     snapshot = advance(begin(tmp_path, SHADOW, QUALITY | {"minSamples": 5000}), 30)
     assert summarize_rollout(snapshot).action is WAIT
     del snapshot.body["status"]["forecast"]  # as after a single upload
-    assert summarize_rollout(snapshot).action.words == ("ledger", "label", "FILE")
+    assert summarize_rollout(replace(snapshot)).action.words == ("ledger", "label", "FILE")
 
 
 @pytest.mark.slow

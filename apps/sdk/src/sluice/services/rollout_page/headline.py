@@ -103,7 +103,7 @@ def describe_status(
     status, ending = snapshot.status, snapshot.rollback
     elsewhere = {f"problem: {snapshot.error}", *(one.summary for one in status.explanations)}
     lines = [
-        one
+        capitalize(one) if one.startswith(("problem:", "unmet:")) else one
         for one in (*summary.faults, *summary.outcome, *summary.blockers)
         if one and one not in elsewhere
     ]
@@ -115,13 +115,14 @@ def describe_status(
         lines += (message, "The figures below cover only mature labels.")
     elif snapshot.is_running:
         lines += _list_waiting_gates(snapshot, tiles)
-        statistics = message if status.code in CONCERN_PAUSES else ""
+        statistics = message if status.code in CONCERN_PAUSES or snapshot.wait.has_timed_out else ""
     lines += filter(None, [snapshot.describe_overturned(), _describe_past(snapshot)])
-    if not lines[1:] and status.phase != Phase.HEALTHY:
+    has_news = status.decided if status.phase == Phase.HEALTHY else snapshot.wait.is_routine
+    if not lines or (has_news and not lines[1:]):
         lines.append(message)
     title, *details = dict.fromkeys(lines)
     traffic = _describe_traffic(snapshot)
-    if not (_SERVES_ALL in traffic and _SERVES_ALL in title):
+    if not (_SERVES_ALL in traffic and any(_SERVES_ALL in one for one in lines)):
         title = f"{title.removesuffix('.')}. {traffic}".rstrip()
     return Headline(_choose_tone(snapshot, summary), title, details, statistics)
 
@@ -150,9 +151,10 @@ def _choose_tone(snapshot: Snapshot, summary: RolloutSummary) -> str:
     has_problem = summary.blockers or any(one.remedy for one in summary.gates)
     if tone in {"bad", "unknown"}:
         return tone
-    if is_held or has_problem or snapshot.describe_failed_undo():
+    is_qualified = snapshot.phase == Phase.HEALTHY and snapshot.status.decided
+    if is_held or has_problem or is_qualified or snapshot.describe_failed_undo():
         return "warn"
-    is_harmless = snapshot.rollback and not snapshot.rollback.peak_weight
+    is_harmless = (ending := snapshot.rollback) and not ending.peak_weight
     return "plain" if snapshot.phase == Phase.ROLLED_BACK and is_harmless else tone
 
 
@@ -177,7 +179,7 @@ class Advice:
 
     text: str = ""
     button: str = ""
-    """The key of a rollout action, or `approval`, `sign-off`, `incident` or `cause`."""
+    """The key of a rollout action, or `approval`, `sign-off`, `incident`, `monitor` or `cause`."""
     command: str = ""
 
 
@@ -218,6 +220,6 @@ def _find_button(words: Sequence[str]) -> str | None:
         case ["rollout", verb, *_]:
             return verb if verb in COMMANDS else {"explain": "cause", "get": ""}.get(verb)
         case [first, *_]:
-            return {"approvals": "approval", "approve": "sign-off", "monitor": ""}.get(first)
+            return {"approvals": "approval", "approve": "sign-off", "monitor": "monitor"}.get(first)
         case _:
             return ""

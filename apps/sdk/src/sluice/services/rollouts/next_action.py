@@ -142,7 +142,12 @@ def _decide(snapshot: Snapshot) -> Iterator[NextAction]:
     name = snapshot.name
     review = NextAction("see the evidence and how to approve", ("approvals", name))
     if not snapshot.is_current:
-        yield _diagnose("wait for the controller to process the change")
+        yield NextAction(
+            "wait for the controller to process the change",
+            (),
+            "if this lasts, check the controller",
+            "diagnose",
+        )
     if snapshot.wait.unmet:
         rejected = _refer("apply another model", "the approvers' reasons", *review.words)
         yield rejected if snapshot.wait.is_rejected else review

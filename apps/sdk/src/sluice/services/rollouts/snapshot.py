@@ -285,6 +285,8 @@ class Snapshot:
         if status.retreat and status.candidate:
             attempt = {"revision": status.candidate, "peak_weight": status.traffic.peak_weight}
             return AttemptStatus.model_validate(dict(status.retreat) | attempt)
+        if status.phase not in {Phase.ROLLED_BACK, NOT_RECOMMENDED}:
+            return None
         version = status.registry and status.registry.version
         uris = {get_model_uri(self.body["spec"]["model"]), version.uri if version else None}
         own = (one for one in reversed(status.history) if one.revision.uri in uris)

@@ -136,7 +136,11 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
     harms, faults = harms[:1] if snapshot.is_running else [], [*_list_faults(snapshot)]
     alerts = [*harms, *faults, *_list_alarms(snapshot, active)]
     blockers, state = list(_list_blockers(snapshot)), snapshot.phase
-    if (step := snapshot.step) and not status.going_back and state != Phase.PREPARING:
+    if (
+        (step := snapshot.step)
+        and not status.going_back
+        and state not in {Phase.PREPARING, Phase.PENDING}
+    ):
         state += f", step {step.index + 1} of {step.total}"
     elif state in {Phase.HEALTHY, Phase.BAKING} and (alerts or blockers):
         state += ", but needs attention"
