@@ -3,7 +3,6 @@
 from collections import Counter as Tally
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from itertools import islice
 
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Info, Metric
 from prometheus_client.core import GaugeMetricFamily
@@ -67,7 +66,9 @@ class Deployments(Collector):
             "1 for each revision of a deployment, with its role and its model's name and version.",
             labels=(*_WHO, "revision", "model", "role"),
         )
-        for key, state in islice(sorted(self.known().items()), MOST_DEPLOYMENTS):
+        known = sorted(self.known().items())
+        shown = known[:MOST_DEPLOYMENTS]
+        for key, state in shown:
             status = state.status
             phase.add_metric((*key, state.phase or status.shown_phase), 1)
             wanted.add_metric(key, 0 if status.is_external else status.live_weight)
@@ -85,13 +86,13 @@ class Deployments(Collector):
                 model = name_model(revision, state.registry)
                 revisions.add_metric((*key, revision.name, model, role), 1)
         yield from (phase, wanted, observed, ended, gates, revisions)
-        yield from _collect_streams(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
-        yield from _collect_governance(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
-        yield _collect_labels(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
-        yield _collect_packages(islice(sorted(self.known().items()), MOST_DEPLOYMENTS))
+        yield from _collect_streams(shown)
+        yield from _collect_governance(shown)
+        yield _collect_labels(shown)
+        yield _collect_packages(shown)
         yield from collect_autoscaling(
             (key, state.governed.enforce(state.wanted.spec), state.status)
-            for key, state in sorted(self.known().items())
+            for key, state in known
             if state.wanted
         )
 

@@ -743,12 +743,10 @@ class LedgerEvidence:
         if sent == body and (now < due or not body):
             return
         with suppress(LedgerError, OSError):
-            if self._ledger is None:
-                self._ledger = self._open_ledger()
             if body:
-                self._ledger.put_document(locate_request(name), body)
+                self.connect().put_document(locate_request(name), body)
             else:
-                self._ledger.delete_document(locate_request(name))
+                self.connect().delete_document(locate_request(name))
             self._requests[name] = body, now + RENEW_RETENTION_SECONDS
 
     def withdraw_tags(self, name: str) -> None:

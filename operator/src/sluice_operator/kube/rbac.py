@@ -28,6 +28,7 @@ from sluice_kube.resources import (
     MODEL_ATTESTATION,
     MODEL_DEPLOYMENT,
     MODEL_MONITOR,
+    NAMESPACE,
     POD,
     ROLLOUT_ACTION,
     ROLLOUT_RUN,
@@ -43,7 +44,6 @@ from sluice_kube.resources import (
     Kind,
 )
 
-NAMESPACE = Kind(group="", version="v1", kind="Namespace", plural="namespaces", namespaced=False)
 ROLE_NAME = "sluice-operator"
 GATEWAY_SECRET = "sluice-gateway-config"  # noqa: S105 - a name
 POD_TEMPLATE = Kind(group="", version="v1", kind="PodTemplate", plural="podtemplates")

@@ -193,6 +193,15 @@ def parse_source(given: Mapping[str, str], folder: Path) -> Source:
         values["path"] = os.path.relpath(values["path"], folder)
     if is_schema_file(values.get("avro_schema")):
         values["avro_schema"] = read_schema(Path(), values["avro_schema"])
+    return validate_source(values)
+
+
+def validate_source(values: Mapping[str, Any]) -> Source:
+    """Return the `source` section with these keys.
+
+    Raises:
+        ProjectError: A key is invalid.
+    """
     found = parse_sections({"source": values})
     if problems := [problem for problem in found.problems if problem.path[0] == "source"]:
         lines = (f"{format_path(problem.path)}: {problem.message}" for problem in problems)

@@ -1,10 +1,9 @@
 """Finds the subjects of an erasure in free text, and masks them or names where they remain."""
 
 import json
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,6 +49,7 @@ from sluice.services.audit_log.events import find_actor
 from sluice.services.erasure.ledger import open_erasure_ledger
 from sluice.services.erasure.receipt import Erasure, Removal, describe_error, hide_subjects
 from sluice.services.installation.choice import choose_installation
+from sluice.services.installation.registry_pages import read_pages
 
 _TYPED_FIELDS: Final = frozenset({"reason", "purpose"})
 _QUOTED_LENGTH: Final = 100
@@ -349,17 +349,11 @@ def search_registry(search: TextSearch, erasure: Erasure) -> Removal | None:
 
 
 def _list_registry_texts(client: Any) -> Iterator[tuple[str, str, str]]:
-    for version in _list_pages(client.search_model_versions):
+    for version in read_pages(client.search_model_versions):
         title = f"models:/{version.name}/{version.version}"
         yield from ((title, f"tag {key}", text) for key, text in version.tags.items())
         yield title, "description", version.description
-    for experiment in _list_pages(partial(client.search_experiments, _WITH_DELETED)):
+    for experiment in read_pages(client.search_experiments, _WITH_DELETED):
         query = [experiment.experiment_id], f"tags.`{_REASON_TAG}` != ''", _WITH_DELETED
-        for run in _list_pages(partial(client.search_runs, *query)):
+        for run in read_pages(client.search_runs, *query):
             yield f"the run {run.info.run_id}", f"tag {_REASON_TAG}", run.data.tags[_REASON_TAG]
-
-
-def _list_pages(fetch: Callable[..., Any]) -> Iterator[Any]:
-    yield from (page := fetch())
-    while page.token:
-        yield from (page := fetch(page_token=page.token))

@@ -18,6 +18,8 @@ from sluice_components.registry_address import find_local_path, refuse_catalog
 from sluice_components.registry_file import RegistryFile
 from sluice_package.layout import CONTRACT, LINEAGE
 
+from sluice.services.installation.registry_pages import read_pages
+
 PAGE_SIZE = 1000
 """MLflow's maximum page size for registered models."""
 MAX_FAILURES = 5
@@ -106,12 +108,12 @@ def _search_versions(
         # A version search does not return aliases.
         aliases = {
             (model.name, alias): str(number)
-            for model in _read_pages(client.search_registered_models, page_size)
+            for model in read_pages(client.search_registered_models, max_results=page_size)
             for alias, number in model.aliases.items()
         }
         # The default order, by last update, can move versions between pages.
         search = partial(client.search_model_versions, order_by=["name", "version_number DESC"])
-        versions = {(v.name, str(v.version)): v for v in _read_pages(search, page_size)}
+        versions = {(v.name, str(v.version)): v for v in read_pages(search, max_results=page_size)}
     except (MlflowException, OSError) as error:
         raise RegistrationError(
             f"{uri}: its models cannot be listed: {error}", code="ModelListingFailed"
@@ -134,12 +136,6 @@ def _locate(client: Any, version: Any) -> str:
         with suppress(RegistrationError):
             return locate_version(client, version)
     return str(version.source)
-
-
-def _read_pages(search: Callable[..., Any], size: int) -> Iterator[Any]:
-    yield from (page := search(max_results=size))
-    while page.token:
-        yield from (page := search(max_results=size, page_token=page.token))
 
 
 def is_local(source: str) -> bool:

@@ -45,6 +45,7 @@ from sluice_operator.registry.uri import parse_version
 from sluice_package.errors import PackageError
 from sluice_package.package import ModelPackage
 
+from sluice.services.installation.registry_pages import read_pages
 from sluice.services.installation.target import Target, format_hint
 
 if TYPE_CHECKING:
@@ -237,11 +238,7 @@ class WorkspaceRegistry:
         if (aliases := self._file.list_aliases()) is not None:
             return aliases
         with self._open() as client:
-            page = client.search_registered_models(max_results=PAGE_SIZE)
-            models = list(page)
-            while page.token:
-                page = client.search_registered_models(max_results=PAGE_SIZE, page_token=page.token)
-                models += page
+            models = list(read_pages(client.search_registered_models, max_results=PAGE_SIZE))
         return {
             (model.name, alias): str(version)
             for model in models

@@ -23,13 +23,14 @@ from sluice_components.project.estimator import Estimator
 from sluice_components.project.field_types import require_dns_label
 from sluice_components.project.load import load_project
 from sluice_components.project.own_code import find_own_code
-from sluice_components.project.parse import parse_sections
 from sluice_components.project.source import KAFKA_VARIABLES, Source
 from sluice_components.project.target import Task
 from sluice_components.project.validation import check_estimator, check_task
 from sluice_components.project.yaml_document import parse_value, read_document
 from sluice_components.train.estimator import build_estimator
 from sluice_pipelines.arguments import list_serving_demands
+
+from sluice.services.project import validate_source
 
 _ADDRESS: Final = re.compile(r"([a-z0-9]+://|/)[^\n]*")
 _ESTIMATOR_SECTION: Final = re.compile(r"^estimator:.*\n(?: +.*\n)*", re.MULTILINE)
@@ -258,11 +259,7 @@ def parse_source(address: str, options: str) -> Source:
             "source_options: remove `path`, and enter the address in the field `source`",
             code="InvalidFormField",
         )
-    found = parse_sections({"source": {**stated, "path": address}})
-    if problems := [problem for problem in found.problems if problem.path[0] == "source"]:
-        lines = (f"{format_path(problem.path)}: {problem.message}" for problem in problems)
-        raise ProjectError("\n".join(lines), code=problems[0].code, problems=problems)
-    source: Source = found.sections["source"]
+    source = validate_source({**stated, "path": address})
     _require_variables(source.variables)
     return source
 

@@ -1,14 +1,13 @@
 """Lists the registered versions of models."""
 
-from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
 
 from sluice_components.registry import DIGEST_TAG
 
 from sluice.errors import NotFoundError
 from sluice.services.installation.registry import Registry
+from sluice.services.installation.registry_pages import read_pages
 from sluice.services.monitor.objects import suggest_names
 
 
@@ -34,7 +33,7 @@ def list_versions(registry: Registry, name: str) -> list[ListedVersion]:
     if is_empty and not name:
         return []
     client = registry.connect()
-    models = {one.name: one.aliases for one in _read_pages(client.search_registered_models)}
+    models = {one.name: one.aliases for one in read_pages(client.search_registered_models)}
     if name and name not in models:
         raise NotFoundError(
             f"{name}: no such model in {registry.place}",
@@ -53,12 +52,6 @@ def list_versions(registry: Registry, name: str) -> list[ListedVersion]:
             created=datetime.fromtimestamp(one.creation_timestamp / 1000, UTC),
             digest=one.tags.get(DIGEST_TAG, ""),
         )
-        for one in _read_pages(client.search_model_versions, filter_string=chosen)
+        for one in read_pages(client.search_model_versions, filter_string=chosen)
     ]
     return sorted(found, key=lambda one: (one.name, one.version))
-
-
-def _read_pages(search: Callable[..., Any], **arguments: Any) -> Iterator[Any]:
-    yield from (page := search(**arguments))
-    while page.token:
-        yield from (page := search(**arguments, page_token=page.token))
