@@ -48,7 +48,7 @@ class Generation:
 
     def left(self, memory: MemoryApiServer) -> set[str]:
         """The names of all remaining objects."""
-        kinds = (*self.dialect.kinds, *self.dialect.watched_kinds)
+        kinds = (*self.dialect.kinds, VIRTUAL_SERVICE)
         return {name_of(body) for kind in kinds for body in memory.list(kind)}
 
 

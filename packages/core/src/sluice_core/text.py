@@ -37,9 +37,9 @@ def format_time(moment: datetime) -> str:
     return f"{moment.astimezone(UTC):%Y-%m-%d %H:%M:%S} UTC"
 
 
-def format_count(count: int, noun: str, plural: str = "") -> str:
+def format_count(count: int, noun: str) -> str:
     """Return a count with its noun, such as "1 label" or "1,200 labels"."""
-    return f"1 {noun}" if count == 1 else f"{count:,} {plural or noun + 's'}"
+    return f"1 {noun}" if count == 1 else f"{count:,} {noun}s"
 
 
 def truncate_bytes(text: str, most: int) -> str:

@@ -71,12 +71,10 @@ class Segment:
             os.close(self._descriptor)
 
 
-def create_segment(
-    folder: Path, clock: Callable[[], int] = time.time_ns, kind: str = SEALED
-) -> Segment:
+def create_segment(folder: Path, kind: str) -> Segment:
     """Create a locked segment file whose name sorts after those of earlier segments."""
     while True:
-        path = folder / f"{clock():020d}-{os.getpid()}{kind}{_WRITING}"
+        path = folder / f"{time.time_ns():020d}-{os.getpid()}{kind}{_WRITING}"
         segment = _try_create(path)
         if segment is not None:
             sync_path(folder)

@@ -165,7 +165,7 @@ def test_a_rollback_during_an_outage_is_recorded_later_with_its_times(tmp_path):
         laptop = AuditedLaptop.at(tmp_path / name).deploy("1").until_stable("1")
         laptop.set_available(is_available=is_available)
         laptop.deploy("2", FAILING).until(Phase.ROLLED_BACK)
-        assert laptop.controller.audit.is_available(KEY) is is_available
+        assert bool(laptop.controller.audit.find_problem(KEY)) is not is_available
         laptop.set_available(is_available=True)
         return [(one.kind, one.time) for one in laptop.run(11).read_log()]
 

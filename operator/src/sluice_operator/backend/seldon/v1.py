@@ -18,7 +18,6 @@ from sluice_core.types import DesiredTraffic, Revision, Routes
 from sluice_kube.interface import Plain
 from sluice_kube.resources import (
     SELDON_DEPLOYMENT,
-    VIRTUAL_SERVICE,
     Object,
     annotations_of,
     name_of,
@@ -55,7 +54,6 @@ from sluice_operator.backend.target import (
 
 KINDS = (SELDON_DEPLOYMENT,)
 TRAFFIC = SELDON_DEPLOYMENT
-WATCHED = (VIRTUAL_SERVICE,)
 IMPLEMENTATION = "SLUICE_SERVER"
 """The prepackaged server that Seldon's ConfigMap must define. See docs/get-started/install.md."""
 URI_PREFIX = "sluice.dev/storage-uri."

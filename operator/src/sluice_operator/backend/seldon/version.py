@@ -22,8 +22,6 @@ class SeldonVersion(Product):
     """The kinds that the engine writes, in write order."""
     traffic: Kind
     """The kind that splits traffic."""
-    watched_kinds: tuple[Kind, ...] = ()
-    """Kinds that are only watched."""
     has_remote_router: bool = False
     """Whether routes are read over the network instead of from cached objects."""
     render: Callable[
@@ -67,7 +65,6 @@ V1 = SeldonVersion(
     alternative="set spec.backend.type to SeldonV2",
     kinds=v1.KINDS,
     traffic=v1.TRAFFIC,
-    watched_kinds=v1.WATCHED,
     render=v1.render,
     readiness=v1.readiness,
     requested_routes=v1.requested_routes,

@@ -141,10 +141,6 @@ class AuditWriter:
                 lane.problem = lane.problem or "the audit log does not respond"
             return lane.problem
 
-    def is_available(self, key: Key) -> bool:
-        """Return whether the log has been read, and accepted the last request."""
-        return not self.find_problem(key)
-
     def is_recorded(self, key: Key, approval: Object) -> bool:
         """Return whether the log has a ModelApproval, or there is no ledger."""
         if self._sources is None:

@@ -45,7 +45,6 @@ def record_event(
     *,
     data: Mapping[str, Any],
     deployment: str = "",
-    digest: str = "",
 ) -> None:
     """Record something that the user has just done. See `submit_event`."""
     event = AuditEvent(
@@ -53,7 +52,6 @@ def record_event(
         time=datetime.now(UTC),
         kind=kind,
         deployment=deployment,
-        digest=digest,
         data=data,
     )
     submit_event(target, event)

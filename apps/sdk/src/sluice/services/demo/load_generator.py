@@ -123,7 +123,6 @@ class LoadGenerator:
     ledger: Ledger
     responses: list[ResponseSeen] = field(default_factory=list)
     labels: int = 0
-    label_errors: int = 0
     exhausted: bool = False
     """The table has no more rows."""
     is_slowed: bool = False
@@ -245,5 +244,4 @@ class LoadGenerator:
         try:
             self.labels += self.ledger.append_labels(labels)
         except LedgerError:
-            self.label_errors += 1
             self._unlabelled.extend(due)

@@ -51,12 +51,7 @@ def open_with_role(installation: ClusterServices, role: str) -> Ledger:
 def _open_directly(target: Target, backends: Backends) -> Ledger:
     with connect(target) as installation:
         url = installation.open_ledger()
-        return _open_namespace_ledger(url, backends.ledger_token_file, installation.namespace)
-
-
-def _open_namespace_ledger(url: str, token_file: Path, namespace: str) -> HttpLedger:
-    """Return a view of one namespace. All views share their connections, which stay open."""
-    return _connect(url, token_file).restrict(namespace)
+        return _connect(url, backends.ledger_token_file).restrict(installation.namespace)
 
 
 class _NamespaceLedger(HttpLedger):
@@ -95,6 +90,7 @@ class _NamespaceLedger(HttpLedger):
 
 @cache
 def _connect(url: str, token_file: Path) -> _NamespaceLedger:
+    """Return the client whose connections all namespaces share. They stay open."""
     return _NamespaceLedger(url, partial(_read_token, token_file))
 
 
