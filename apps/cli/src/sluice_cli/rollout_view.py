@@ -23,8 +23,6 @@ from sluice.services.rollouts.gate_line import (
 from sluice.services.rollouts.next_action import NextAction
 from sluice.services.rollouts.snapshot import Snapshot
 from sluice.services.rollouts.summary import RolloutSummary, list_notes, list_revision_rows
-from sluice_core.api.holds import HoldKind
-from sluice_operator.registry.uri import parse_version
 
 from sluice_cli.output import TitledPanel
 
@@ -162,7 +160,7 @@ def _traffic_table(snapshot: Snapshot) -> Table:
     for one in list_revision_rows(snapshot):
         table.add_row(
             one.name,
-            Text(one.uri if parse_version(one.uri) else one.model, overflow="fold"),
+            Text(one.source, overflow="fold"),
             one.role,
             f"{one.desired}%",
             "?" if one.observed is None else f"{one.observed}%",
@@ -177,14 +175,10 @@ def _render_gates(snapshot: Snapshot) -> RenderableType:
     if not status.candidate and not any(gate.message for gate in gates):
         names = ", ".join(gate.name for gate in gates)
         return Text(f"gates: {names}; not evaluated, because there is no candidate")
-    # A Safe gate may still need more samples.
-    awaited = {
-        name for one in status.holds if one.kind == HoldKind.ANALYSIS for name in one.subjects
-    }
     table = _start_table("gate", "role", "verdict", "evidence")
     for gate in snapshot.gates:
         verdict = Text(gate.verdict, _VERDICT_STYLES[gate.verdict])
-        if gate.verdict == "Safe" and gate.name in awaited:
+        if gate.verdict == "Safe" and gate.name in snapshot.wait.awaited_gates:
             verdict = Text("Waiting", "cyan")
         if concern := describe_concern(gate, status.accepted):
             verdict = Text() if gate.verdict == "Safe" else verdict.append("\n")

@@ -12,6 +12,7 @@ from rich.text import Text
 from sluice.services.installation.target import Target
 from sluice.services.messages.text import to_one_line
 from sluice.services.messages.wrapping import wrap_text
+from sluice.services.overview.summary import summarize_with_incidents
 from sluice.services.rollouts.gate_line import NOT_EVALUATED
 from sluice.services.rollouts.next_action import WAIT
 from sluice.services.rollouts.progress_log import ProgressLog
@@ -92,7 +93,7 @@ def show_all(target: Target, output: Output) -> None:
         return
     incidents = read_open_incidents(rollouts)
     found = [
-        (one, summarize_rollout(one, incidents.get(one.name, ())))
+        (one, summarize_with_incidents(one, incidents.get(one.name, ())))
         for one in snapshots
         if "status" in one.body
     ]
@@ -144,7 +145,7 @@ def _print_rollout(
     target: Target, latest: Snapshot, *, verbose: bool, has_incidents: bool = True
 ) -> None:
     incidents = read_open_incidents(open_rollouts(target)) if has_incidents else {}
-    summary = summarize_rollout(latest, incidents.get(latest.name, ()))
+    summary = summarize_with_incidents(latest, incidents.get(latest.name, ()))
     console.print(render_summary(target, latest, summary, get_width()), soft_wrap=True)
     if verbose:
         console.print("", render_rollout(target, latest))

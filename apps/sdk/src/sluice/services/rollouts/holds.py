@@ -92,6 +92,12 @@ class Wait:
         return is_analysis and self.lead.needs_user
 
     @property
+    def awaited_gates(self) -> set[str]:
+        """The gates that the current step waits for. A Safe one may need more samples."""
+        steps = (one for one in self.status.holds if one.kind == HoldKind.ANALYSIS)
+        return {name for one in steps for name in one.subjects}
+
+    @property
     def is_log_only(self) -> bool:
         """Whether the rollout ends with a recommendation instead of a promotion."""
         return self.status.backend == BackendType.EXTERNAL

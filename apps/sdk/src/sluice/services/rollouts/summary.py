@@ -1,7 +1,6 @@
 """A rollout in plain words: its outcome, one line per gate, and the next action."""
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -9,6 +8,7 @@ from sluice_core.api.status import AttemptStatus, BacktestStatus, RevisionStatus
 from sluice_core.phase import DEGRADED, RECOMMENDED, Outcome, Phase
 from sluice_core.text import format_count
 from sluice_kube.resources import Object, name_of
+from sluice_operator.registry.uri import parse_version
 
 from sluice.services.installation.base_url import describe_base_url
 from sluice.services.rollouts.gate_line import GateLine, describe_gate, find_maturity, needs_labels
@@ -91,6 +91,11 @@ class RevisionRow(NamedTuple):
     mirrored: int
     is_ready: bool
 
+    @property
+    def source(self) -> str:
+        """The registry URI of the model, or else its name."""
+        return self.uri if parse_version(self.uri) else self.model
+
 
 class Note(NamedTuple):
     """A condition or a result that adds to the status message."""
@@ -132,9 +137,8 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
         for one in snapshot.gates
     ]
     gates.sort(key=lambda line: _TONES.index(line.tone))
-    harms, active, subsided = _weigh_incidents(incidents)
-    harms, faults = harms[:1] if snapshot.is_running else [], [*_list_faults(snapshot)]
-    alerts = [*harms, *faults, *_list_alarms(snapshot, active)]
+    faults = list(_list_faults(snapshot))
+    alerts = [*faults, *_list_alarms(snapshot, incidents)]
     blockers, state = list(_list_blockers(snapshot)), snapshot.phase
     if (
         (step := snapshot.step)
@@ -158,31 +162,10 @@ def summarize_rollout(snapshot: Snapshot, incidents: Sequence[Object] = ()) -> R
         estimate=snapshot.countdown.describe_estimate(),
         timeout=snapshot.countdown.describe_timeout(),
         blockers=blockers,
-        notes=[*_describe_servers(snapshot), *_select_notes(snapshot), *subsided],
-        action=choose_action(snapshot, gates, active),
+        notes=[*_describe_servers(snapshot), *_select_notes(snapshot)],
+        action=choose_action(snapshot, gates, incidents),
         shortcuts=[NextAction(one.text, one.words) for one in snapshot.routes if one.is_shortcut],
     )
-
-
-def _weigh_incidents(incidents: Sequence[Object]) -> tuple[list[str], list[Object], list[str]]:
-    """Return the harm to clients, the active incidents, and a note on each of the others."""
-    harms, active, notes = list[str](), list[Object](), list[str]()
-    for one in incidents:
-        # slow to import
-        from sluice_core.api.incident import IncidentStatus  # noqa: PLC0415
-
-        from sluice.services.monitor.wording import describe_client_harm, describe_subsided  # noqa: PLC0415
-
-        status = IncidentStatus()
-        with suppress(ValueError):  # a damaged incident must not hide the rollout
-            status = IncidentStatus.model_validate(one["status"])
-        if status.has_subsided:
-            notes.append(describe_subsided(name_of(one)))
-            continue
-        active.append(one)
-        if harm := describe_client_harm(status):
-            harms.append(f"Clients are affected now. {harm}")
-    return harms, active, notes
 
 
 def _name(revision: RevisionStatus | None) -> str:
