@@ -38,7 +38,7 @@ def _is_absent(value: object) -> bool:
 class ReportModel(BaseModel):
     """The base class of evaluation results: frozen, without extra fields, and valid JSON."""
 
-    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False)
+    model_config = ConfigDict(frozen=True, extra="forbid", allow_inf_nan=False, defer_build=True)
 
 
 Report = TypeVar("Report", bound=ReportModel)

@@ -9,7 +9,6 @@ from typing import Any, Final
 
 from sluice_components.privacy.index import SubjectIndex
 from sluice_components.privacy.plan import INDEX_FILE
-from sluice_components.register.mlflow_run import open_run
 from sluice_components.registry_address import to_artifact_uri
 
 EXPERIMENT: Final = "sluice.subjects"
@@ -42,6 +41,8 @@ class StoredIndex:
 
 def store_index(client: Any, content: bytes, project: str, artifacts: str) -> None:
     """Store an index unless the registry has it already."""
+    from sluice_components.register.mlflow_run import open_run  # noqa: PLC0415 - slow to import
+
     experiment, digest = _find_experiment(client, artifacts), hashlib.sha256(content).hexdigest()
     same = f"tags.`{_CONTENT_TAG}` = '{digest}' and tags.`{_PROJECT_TAG}` = '{project}'"
     if client.search_runs([experiment], f"{same} and {_FINISHED}", max_results=1):

@@ -36,6 +36,7 @@ class ApiModel(BaseModel):
         alias_generator=to_camel,
         validate_by_name=True,
         validate_by_alias=True,
+        defer_build=True,  # a command uses few of the types that it imports
     )
 
     @classmethod

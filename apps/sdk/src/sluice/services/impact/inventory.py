@@ -9,7 +9,6 @@ from pathlib import Path
 from sluice_base.masking import hide_passwords
 from sluice_base.text import Text, join_names
 from sluice_components.project.config import Project
-from sluice_components.project.load import load_project
 from sluice_components.registry_address import find_default_uri, sqlite_file
 from sluice_core.api.base import ObjectMeta, StatusModel
 from sluice_core.api.status import ModelDeploymentStatus, RevisionStatus
@@ -163,6 +162,8 @@ def _resolve_project(deployment: Deployment, target: Target) -> Deployment:
 
 
 def _add_projects(found: Inventory, files: Sequence[Path], target: Target) -> None:
+    from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
+
     from sluice.services.training.remote import PipelineOptions  # noqa: PLC0415 - slow to import
 
     if not files:
