@@ -219,10 +219,13 @@ def _find_terms(numbers: pd.DataFrame, truth: "pd.Series[float]") -> list[str]:
 
 def _part(cells: "pd.Series[Any]", column: ColumnProfile) -> NDArray[np.int64]:
     """Return each row's category code or quantile bin. Missing values get their own code."""
-    if column.type in _NUMBERS:
-        parts = min(_MOST_PARTS, len(cells) // _LEAST_PER_PART)
-        cells = (cells.rank(pct=True) * parts) // 1
-    return pd.factorize(cells, use_na_sentinel=False)[0]
+    if column.type not in _NUMBERS:
+        return pd.factorize(cells, use_na_sentinel=False)[0]
+    parts = min(_MOST_PARTS, len(cells) // _LEAST_PER_PART)
+    values, codes, counts = np.unique(cells.to_numpy(), return_inverse=True, return_counts=True)
+    is_known = ~np.isnan(values)
+    ranks = (counts.cumsum() - (counts - 1) / 2) / max(1, counts[is_known].sum())
+    return np.where(is_known, ranks * parts, parts + 1).astype(np.int64)[codes]
 
 
 def _measure_purity(parts: NDArray[np.int64], classes: NDArray[np.int64]) -> float:
@@ -239,7 +242,7 @@ def _is_filled_in_late(
 ) -> bool:
     """Return whether a column is mostly empty or 0, and being filled predicts the class."""
     is_number = column.type in _NUMBERS
-    is_filled = (cells.notna() & (cells != 0) if is_number else cells.notna()).to_numpy()
+    is_filled = np.nan_to_num(cells.to_numpy()) != 0 if is_number else cells.notna().to_numpy()
     is_flag = column.type is not ColumnType.STRING and column.distinct <= 2  # noqa: PLR2004
     if is_flag or not _LEAST_FILLED <= is_filled.sum() <= len(cells) / 2:
         return False

@@ -64,18 +64,19 @@ class NumberEvidence:
         )
 
     @classmethod
-    def count(cls, text: pa.ChunkedArray, weights: pa.ChunkedArray | None = None) -> Self:
-        """Count the cells. `weights` gives the number of occurrences of each."""
-        plain = strip_notation(text)
-        is_point, is_comma = (
-            pc.fill_null(pc.match_substring_regex(plain, pattern), fill_value=False)
-            for pattern in STYLES.values()
-        )
+    def count(
+        cls,
+        text: pa.ChunkedArray,
+        weights: pa.ChunkedArray | None = None,
+        *,
+        is_plain: bool = False,
+    ) -> Self:
+        """Count the cells, which occur `weights` times. `is_plain` says that all match `PLAIN`."""
+        plain = text if is_plain else strip_notation(text)
+        is_point = plain.is_valid() if is_plain else _matches(plain, STYLES["."])
+        is_comma = _matches(plain, STYLES[","])
         both = pc.and_(is_point, is_comma)
-        has_point, has_comma = (
-            pc.and_(both, pc.fill_null(pc.match_substring(plain, sign), fill_value=False))
-            for sign in ".,"
-        )
+        has_point, has_comma = (pc.and_kleene(both, pc.match_substring(plain, one)) for one in ".,")
         return cls(
             whole=_weigh(pc.and_not(both, pc.or_(has_point, has_comma)), weights),
             point=_weigh(pc.and_not(is_point, is_comma), weights),
@@ -306,13 +307,13 @@ def _patterns(dates: str | None) -> Iterator[str]:
 
 
 def _matches(text: pa.ChunkedArray, pattern: str) -> pa.ChunkedArray:
-    return pc.fill_null(pc.match_substring_regex(text, pattern), fill_value=False)
+    found = pc.match_substring_regex(text, pattern)
+    return found.fill_null(fill_value=False) if found.null_count else found
 
 
 def _weigh(mask: Any, weights: Any) -> int:
-    if weights is None:
-        return int(pc.sum(mask).as_py() or 0)
-    return int(pc.sum(pc.if_else(mask, weights, 0)).as_py() or 0)
+    flags = mask.to_numpy(zero_copy_only=False)
+    return int(flags.sum() if weights is None else weights.to_numpy() @ flags)
 
 
 def clean_text(column: pa.ChunkedArray, missing: Collection[str]) -> pa.ChunkedArray:
@@ -322,4 +323,6 @@ def clean_text(column: pa.ChunkedArray, missing: Collection[str]) -> pa.ChunkedA
     trimmed = pc.utf8_trim_whitespace(column)
     words = pa.array({"", *(word.strip() for word in missing)}, pa.string())
     is_missing = pc.is_in(trimmed, value_set=words)
-    return pc.if_else(is_missing, None, trimmed) if pc.any(is_missing).as_py() else trimmed
+    if pc.any(is_missing).as_py():
+        return pc.if_else(is_missing, None, trimmed)
+    return column if trimmed.equals(column) else trimmed  # a copy would double the memory

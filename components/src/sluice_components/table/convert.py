@@ -165,10 +165,11 @@ def _kind(given: pa.DataType) -> str:
 def _unreadable(
     column: pa.ChunkedArray, values: pa.ChunkedArray, wanted: ColumnType
 ) -> pa.ChunkedArray:
-    lost = pc.and_(pc.is_valid(_without_blanks(column, wanted)), pc.is_null(values))
-    if not pc.any(lost).as_py():  # the usual case: avoid formatting a million valid cells
-        return _chunked(pa.nulls(len(column), pa.string()))
-    return pc.if_else(lost, to_text(column), None)
+    if values.null_count > column.null_count:  # otherwise, avoid formatting a million valid cells
+        lost = pc.and_(pc.is_valid(_without_blanks(column, wanted)), pc.is_null(values))
+        if pc.any(lost).as_py():
+            return pc.if_else(lost, to_text(column), None)
+    return _chunked(pa.nulls(len(column), pa.string()))
 
 
 def _without_blanks(column: pa.ChunkedArray, wanted: ColumnType) -> pa.ChunkedArray:

@@ -50,6 +50,8 @@ SAMPLE_ROWS: Final = 50_000
 _NEIGHBOURS: Final = 250
 """The length of each run of consecutive rows in the sample."""
 _DISTINCT: Final = 2**15
+_MOST_WAITING: Final = 2**13
+"""The number of cells of a column above which their evaluation is no longer postponed."""
 _NO_VALUES: Final = pa.schema({"value": pa.string(), "count": pa.int64()}).empty_table()
 _EXAMPLES: Final = 50
 _MOSTLY: Final = 0.95
@@ -293,7 +295,7 @@ class _Sample:
 def _thin_out(table: pa.Table, first: int, step: int) -> pa.Table:
     """Keep every `step`-th run of consecutive rows. `first` is the index of the first row."""
     groups = np.arange(first, first + table.num_rows) // _NEIGHBOURS
-    return table.take(np.flatnonzero(groups % step == 0))
+    return table if step == 1 else table.take(np.flatnonzero(groups % step == 0))
 
 
 class _Column:
@@ -318,6 +320,11 @@ class _Column:
         self._odd_dates = Counter[str]()
         self._extremes = dict.fromkeys(NumberStyle, (np.inf, -np.inf))
         self._are_whole = dict.fromkeys(NumberStyle, True)
+        self._unparsed = list[pa.Array]()
+        """Cells that look like numbers. Usually, only the final style has to parse them."""
+        self._undated = list[tuple[pa.ChunkedArray, pa.ChunkedArray]]()
+        """Cells and counts that `_odd_dates` lacks. Usually, only date columns need them."""
+        self._is_plain = True
         self._distinct = _DistinctValues()
         self._texts: pa.ChunkedArray | None = None
         self._type = ""
@@ -383,18 +390,24 @@ class _Column:
         written = cells
         if not pc.all(_matches(cells, PLAIN)).as_py():  # such numbers are nothing else
             cells, counts = self._remove_words(cells, counts)
-            written = self._add_non_numbers(cells, counts)
+            written, self._is_plain = self._add_non_numbers(cells, counts), False
         if self._texts is None:
             self._texts = cells.slice(0, _DISTINCT)
         self._length += int(pc.sum(pc.multiply(pc.utf8_length(cells), counts)).as_py() or 0)
-        self.numbers += NumberEvidence.count(cells, counts)
+        self.numbers += NumberEvidence.count(cells, counts, is_plain=written is cells)
         self._codes += _count_codes(cells, counts)
         self._keep_example(".", r"^[-+]?[1-9][0-9]{0,2}\.[0-9]{3}$", cells)
-        if len(self._odd_dates) < _EXAMPLES:
-            _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
-        for style in NumberStyle:
-            is_ready = written is cells and style is NumberStyle.POINT
-            self._add_numbers(style, cells if is_ready else to_plain_numbers(written, style))
+        self._unparsed += written.chunks
+        self._undated.append((cells, counts))
+        if sum(len(one) for one, _ in self._undated) > _MOST_WAITING:
+            self._add_numbers(*NumberStyle)
+            self._add_odd_dates()
+
+    def _add_odd_dates(self) -> None:
+        for cells, counts in self._undated:
+            if len(self._odd_dates) < _EXAMPLES:
+                _add_some(self._odd_dates, cells, counts, pc.invert(is_date_like(cells)))
+        self._undated.clear()
 
     def _remove_words(
         self, cells: pa.ChunkedArray, counts: pa.ChunkedArray
@@ -424,7 +437,14 @@ class _Column:
         if kind not in self.examples and len(fit := cells.filter(_matches(cells, pattern))):
             self.examples[kind] = fit[0].as_py()
 
-    def _add_numbers(self, style: NumberStyle, texts: pa.ChunkedArray) -> None:
+    def _add_numbers(self, *styles: NumberStyle) -> None:
+        cells = pa.chunked_array(self._unparsed, pa.string())
+        for style in styles:
+            is_ready = self._is_plain and style is NumberStyle.POINT
+            self._parse(style, cells if is_ready else to_plain_numbers(cells, style))
+        self._unparsed.clear()
+
+    def _parse(self, style: NumberStyle, texts: pa.ChunkedArray) -> None:
         try:
             numbers = texts.cast(pa.float64())
         except pa.ArrowInvalid:
@@ -468,6 +488,7 @@ class _Column:
         is_same = moments.dt.strftime(pattern) == texts
         if is_same.mean() < _MOSTLY:
             return False
+        self._add_odd_dates()
         for text in texts[is_same]:
             self._odd_dates.pop(text, None)
         return True
@@ -499,6 +520,11 @@ class _Column:
     def profile(self, kind: ColumnType, style: NumberStyle, missing: set[str]) -> ColumnProfile:
         """Build the column's profile for the final type, style and missing-value markers."""
         style = self.numbers.style or style
+        if kind is ColumnType.TIMESTAMP:
+            self._add_odd_dates()
+        elif kind is ColumnType.FLOAT and self._unparsed:
+            self._add_numbers(style)
+        self._undated, self._unparsed = [], []
         low, high = self._extremes[style]
         odd = {
             ColumnType.INTEGER: self._odd_numbers,
@@ -536,20 +562,27 @@ class _DistinctValues:
 
     def __init__(self) -> None:
         self._bits = 0
-        self._hashes = _NO_VALUES.cast(pa.schema({"value": pa.uint64(), "count": pa.int64()}))
+        self._counts = _NO_VALUES
+        """The hashes with their counts, or the same as `texts` if the values are texts."""
         self.texts = _NO_VALUES
         """All values with their counts, or nothing if there were too many."""
 
     def add(self, cells: pa.ChunkedArray, counts: pa.ChunkedArray) -> None:
         """Add distinct values with their counts."""
+        if pa.types.is_string(cells.type) and self._bits == 0:  # a few texts need no hashes
+            added = pa.table([cells, counts], schema=_NO_VALUES.schema)
+            self._counts = self.texts = _add_counts(self.texts, added)
+            if len(self.texts) <= _DISTINCT:
+                return
+            (cells, counts), self._counts = self.texts.columns, _NO_VALUES
         # Python's types cannot hold every date
         plain = to_ticks(cells) if pa.types.is_temporal(cells.type) else cells
         hashes = pd.util.hash_array(np.asarray(plain.to_pandas()), categorize=False)
         added = self._sample(pa.table({"value": hashes, "count": counts}))
-        self._hashes = _add_counts(self._hashes, added)
-        while len(self._hashes) > _DISTINCT:
+        self._counts = _add_counts(self._counts, added)
+        while len(self._counts) > _DISTINCT:
             self._bits += 1
-            self._hashes, self.texts = self._sample(self._hashes), _NO_VALUES
+            self._counts, self.texts = self._sample(self._counts), _NO_VALUES
         if self._bits == 0:
             texts = format_times(cells) if is_time(cells.type) else cells.cast(pa.string())
             self.texts = _add_counts(
@@ -562,12 +595,12 @@ class _DistinctValues:
     @property
     def estimate(self) -> int:
         """The estimated number of distinct values, which is exact up to `_DISTINCT`."""
-        return len(self._hashes) << self._bits
+        return len(self._counts) << self._bits
 
     @property
     def is_unique(self) -> bool:
         """Whether no value of the sample occurs twice."""
-        return bool((self._hashes["count"].to_numpy() == 1).all())
+        return bool((self._counts["count"].to_numpy() == 1).all())
 
 
 def _add_counts(known: pa.Table, added: pa.Table) -> pa.Table:

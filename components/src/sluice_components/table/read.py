@@ -131,7 +131,8 @@ def iter_table(
         places = find_places(opened, stored)
         for piece in iter_delimited(file, opened.layout, places):
             cleaned = clean_table(piece.rename_columns(stored), stated)
-            filled = cleaned.filter(pa.array(find_filled_rows(cleaned)))
+            is_filled = find_filled_rows(cleaned)
+            filled = cleaned if is_filled.all() else cleaned.filter(pa.array(is_filled))
             yield file, add_partition(file, filled, stated).select(columns)
 
 
