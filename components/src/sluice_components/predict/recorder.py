@@ -14,7 +14,7 @@ import numpy as np
 import pandas as pd
 import pyarrow as pa
 from sluice_core.text import format_count
-from sluice_ledger.batch import digest_user, join_subjects
+from sluice_ledger.batch import PredictionColumns, digest_user, join_subjects, unpack_columns
 from sluice_ledger.errors import LedgerError, StoreError
 from sluice_ledger.interface import Ledger
 from sluice_ledger.monitoring import (
@@ -160,8 +160,7 @@ class BatchRecorder:
             recorder = BatchInputRecorder(ledger, choice.deployment, self._model.package)
             for part in (part for piece in self._spool for part in piece.to_batches(WRITE_ROWS)):
                 nested = [name for name in (_INPUTS, _EXTRAS) if name in part.schema.names]
-                rows = part.drop_columns(nested).to_pylist()
-                predictions = [self._build_prediction(row, summary.end) for row in rows]
+                predictions = self._build_predictions(part, summary.end)
                 ledger.append_predictions(predictions)
                 recorder.add(predictions, [part[name] for name in nested])
                 if selector is not None:
@@ -181,7 +180,7 @@ class BatchRecorder:
             )
             ledger.append_summaries([record])
 
-    def _summarize_shared(self, part: pa.RecordBatch, predictions: list[Prediction]) -> Summary:
+    def _summarize_shared(self, part: pa.RecordBatch, predictions: Sequence[Prediction]) -> Summary:
         """Summarize rows again, without the new categories that few subjects have."""
         people = list_subjects((), [one.row_subject for one in predictions], ())
         if (views := self._model.package.views) and _EXTRAS in part.schema.names:
@@ -217,22 +216,25 @@ class BatchRecorder:
         rng = np.random.default_rng(int(self._id, 16))
         return ReviewSelector(policy, self._model.reference, self._model.package.profile, rng)
 
-    def _build_prediction(self, row: dict[str, Any], at: float) -> Prediction:
-        return Prediction(
-            request_id=row[REQUEST_ID],
-            row=0,
-            deployment=self._choice.deployment,
-            revision=self._revision,
-            prediction=canonical_text(row[PREDICTION]),
-            confidence=row.get(CONFIDENCE),
-            mirrored=False,
-            at=at,
-            segments=row.get(SEGMENTS),
-            row_subject=row.get(_SUBJECT),
-        )
+    def _build_predictions(self, part: pa.RecordBatch, at: float) -> PredictionColumns:
+        def read(name: str) -> list[Any]:
+            return part[name].to_pylist() if name in part.schema.names else [None] * len(part)
+
+        shared = {"deployment": self._choice.deployment, "revision": self._revision, "at": at}
+        packed = {
+            "request_id": read(REQUEST_ID),
+            "row": 0,
+            "prediction": list(map(canonical_text, read(PREDICTION))),
+            "confidence": read(CONFIDENCE),
+            "mirrored": False,
+            "segments": read(SEGMENTS),
+            "subject": None,
+            "row_subject": read(_SUBJECT),
+        }
+        return PredictionColumns(unpack_columns(packed | shared))
 
     def _select_reviews(
-        self, selector: ReviewSelector, inputs: pd.DataFrame, answers: list[Prediction]
+        self, selector: ReviewSelector, inputs: pd.DataFrame, answers: Sequence[Prediction]
     ) -> list[ReviewRow]:
         """Select this chunk's share of the review queue, so later rows do not fill it all."""
         limit = math.ceil(MAX_WAITING_REVIEWS * len(answers) / self._spool.rows)

@@ -4,6 +4,7 @@
 import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date
+from itertools import chain
 from typing import Any
 
 from sluice_ledger.aggregate.commit_rows import (
@@ -19,7 +20,7 @@ from sluice_ledger.batch import RecordBatch
 from sluice_ledger.label_parser import LabelParser
 from sluice_ledger.records import Score
 from sluice_ledger.segments import parse_tags
-from sluice_ledger.sqlite.predictions import read_latest, unpack_blocks
+from sluice_ledger.sqlite.predictions import insert_values, read_latest, unpack_blocks
 
 DAY = date.min
 """SQLite keeps records forever, so all of them belong to one day."""
@@ -53,8 +54,8 @@ def load_for_batches(
     predictions = [one for batch in batches for one in batch.predictions]
     labels = [one for batch in batches for one in batch.labels]
     events = [one for batch in batches for one in batch.events]
-    spans = {(one.request_id, one.row, one.row + 1) for batch in batches for one in batch.records}
-    found = load_rows(connection, spans, parsers)
+    spans = [(one.request_id, one.row, one.row + 1) for batch in batches for one in batch.records]
+    found = load_rows(connection, dict.fromkeys(spans), parsers)  # sorts faster than a set
     for one in events:
         _add_events(found, connection.execute(_EVENT, (one.event_id,)))
     for by in found.list_undeclared(predictions) if labels else ():
@@ -77,7 +78,7 @@ def load_rows(
     """Load the records of each span, which is a request ID and a range of its rows."""
     connection.execute("DELETE FROM wanted")
     # In the order of the indexes, consecutive lookups read the same pages.
-    connection.executemany("INSERT INTO wanted VALUES (?, ?, ?)", _merge_spans(spans))
+    insert_values(connection, "wanted", 3, list(chain.from_iterable(_merge_spans(spans))))
     unpack_blocks(connection)
     found = ExistingRows(parsers=parsers)
     for one in connection.execute(_ANSWERS).fetchall():

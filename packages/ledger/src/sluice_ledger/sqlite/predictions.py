@@ -31,7 +31,6 @@ MIN_PACKED_ROWS = 64
 """Smaller blocks are stored as rows, which costs less than the rest of handling their request."""
 STATEMENT_ROWS = 512
 _COLUMNS = 9
-_VALUES = f"({', '.join('?' * _COLUMNS)})"
 _TAG = "INSERT INTO tag VALUES (?, ?, ?)"
 _PACK = "INSERT INTO block VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 _PACK_TAGS = "INSERT INTO block_tag VALUES (?, ?, ?, ?)"
@@ -71,7 +70,7 @@ def write_predictions(connection: sqlite3.Connection, commit: CommitRows) -> Non
         values += (one.prediction, one.confidence, int(one.mirrored), one.at)
         if one.segments or number in commit.seen:
             tags.append((number, commit.seen.get(number, 0), format_tags(one.segments)))
-    _insert_values(connection, values)
+    insert_values(connection, "prediction", _COLUMNS, values)
     connection.executemany(_TAG, tags)
     large = [one for one in commit.blocks if len(one.block.predictions) >= MIN_PACKED_ROWS]
     small = [one for one in commit.blocks if len(one.block.predictions) < MIN_PACKED_ROWS]
@@ -184,20 +183,23 @@ def _insert_as_rows(connection: sqlite3.Connection, blocks: Sequence[NewBlock]) 
     values: list[Any] = []
     for sequence, block, _, _ in blocks:
         values += _list_values(sequence, block)
-    _insert_values(connection, values)
+    insert_values(connection, "prediction", _COLUMNS, values)
     tagged = (one for one in blocks if one.seen or one.block.segments)
     connection.executemany(_TAG, chain.from_iterable(map(_list_tags, tagged)))
 
 
-def _insert_values(connection: sqlite3.Connection, values: Sequence[Any]) -> None:
-    """Insert rows with few statements, during which other threads can run."""
-    rows, done, size = len(values) // _COLUMNS, 0, STATEMENT_ROWS
+def insert_values(
+    connection: sqlite3.Connection, table: str, width: int, values: Sequence[Any]
+) -> None:
+    """Insert rows of `width` values with few statements, during which other threads can run."""
+    rows, done, size = len(values) // width, 0, STATEMENT_ROWS
+    row = f"({', '.join('?' * width)})"
     while done < rows:
         while size > rows - done:  # few distinct sizes, so prepared statements are reused
             size //= 2
         # OR FAIL avoids the statement journal. Any error rolls back the whole transaction.
-        statement = "INSERT OR FAIL INTO prediction VALUES " + ",".join([_VALUES] * size)
-        connection.execute(statement, values[done * _COLUMNS : (done + size) * _COLUMNS])
+        statement = f"INSERT OR FAIL INTO {table} VALUES {','.join([row] * size)}"
+        connection.execute(statement, values[done * width : (done + size) * width])
         done += size
 
 
