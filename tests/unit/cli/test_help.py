@@ -60,6 +60,8 @@ def test_small_commands_on_a_trained_workspace_import_no_registry_or_cluster_cli
         )
         return set(done.stderr.split())
 
+    (tmp_path / "t.csv").write_text("x,y\n" + "".join(f"{n % 7},{n % 2}\n" for n in range(200)))
+    assert "sklearn" not in run("init", "--from", "t.csv", "--target", "y", "-f", "other.yaml")
     run("train", "-f", write_tumour_project(tmp_path))
     slow = {"mlflow", "kubernetes", "kfp", "boto3", "pandas", "sluice_operator.rollout.decide"}
     for words in ("rollout init tumours", "rollout plan -f tumours.yaml", "gc", "erase u1 --yes"):

@@ -53,6 +53,8 @@ Columns = tuple[Column, ...]
 Names = tuple[str, ...]
 Found = Iterator[Problem]
 
+DRAFTED = "drafted"
+"""Marks an estimator that Sluice has just chosen itself. Training checks it in any case."""
 _ESTIMATOR = ("estimator", "class")
 _OPEN_KINDS = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 _ORDERED = (ColumnType.INTEGER, ColumnType.FLOAT)
@@ -71,9 +73,9 @@ def find_conflicts(sections: Sections, passed: str = "") -> Found:
     """Run every check whose sections are valid, and yield the problems.
 
     The checks that import an estimator's library are slow. They are skipped if `passed` is the
-    result of `digest_estimators` for the same sections.
+    result of `digest_estimators` for the same sections, or `DRAFTED`.
     """
-    is_known = passed and passed == digest_estimators(sections)
+    is_known = passed == DRAFTED or (passed and passed == digest_estimators(sections))
     skipped = {check_estimator, check_task, check_search} if is_known else ()
     for needs, check in CHECKS:
         if check not in skipped and all(need in sections for need in needs):

@@ -119,6 +119,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
     from sluice_components.draft.infer import infer_project  # noqa: PLC0415 - slow to import
     from sluice_components.draft.yaml_text import write_value  # noqa: PLC0415 - slow to import
     from sluice_components.project.load import load_project  # noqa: PLC0415 - slow to import
+    from sluice_components.project.validation import DRAFTED  # noqa: PLC0415 - slow to import
 
     require_name(name)
     main = parse_source(source, file.parent)
@@ -148,7 +149,7 @@ def write_draft(  # noqa: PLR0913 - the options of `sluice init`
         text = text.replace(write_value(main.avro_schema), stated)
     write_project_file(file, script.insert(text, draft) if script else text)
     notes = script.save(file) if script else []
-    load_project(file)
+    load_project(file, "" if script else DRAFTED)
     return [*draft.findings, *notes]
 
 
