@@ -141,3 +141,14 @@ def test_skipping_polls_decides_alike_with_defaults_and_built_in_gates(candidate
         e_values = [gate.evidence.e_harm for gate in status.gates.values()]
         results.append(([event[:2] for event in events], polls, e_values))
     assert results[1] == (*results[0][:2], pytest.approx(results[0][2], rel=1e-3))
+
+
+def test_skipping_polls_does_not_miss_a_short_outage_of_both_revisions():
+    steps = [{"setWeight": 25}, {"pause": {"duration": "10m"}}]
+    traffic = Traffic(incidents=(Incident(begins=3 * MINUTE, lasts=MINUTE / 4, factor=1000),))
+    looked, leapt = (
+        [event[:2] for event in told(World(traffic=traffic, block=64), steps, leaps=leaps)[0]]
+        for leaps in (False, True)
+    )
+    assert "Paused" in {reason for _, reason in looked}
+    assert leapt == looked

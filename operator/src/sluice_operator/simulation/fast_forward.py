@@ -9,13 +9,13 @@ polls at once, with bit-identical results. For every other gate the core process
 time.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
-from typing import Any, Protocol
+from typing import Any
 
 import numpy as np
-from sluice_core.api.v1alpha1 import Spec
+from sluice_core.api.v1alpha1 import Metric, Spec
 from sluice_core.types import GateQuery, Observation, Verdict, Window
 from sluice_judge.burst_proof import is_safe_despite_bursts, log_burst_proof
 from sluice_judge.bursts import NO_BURST_SUMS, accumulate_burst_sums
@@ -49,6 +49,7 @@ from sluice_operator.rollout.reconcile import (
     Reconciliation,
     reconcile,
 )
+from sluice_operator.rollout.shared_outage import FAILED_SHARE
 from sluice_operator.rollout.status import GateState, Status
 from sluice_operator.rollout.status_update import update_status
 from sluice_operator.simulation.traffic import Counts
@@ -58,8 +59,6 @@ MIN_HORIZON = 48
 """The polls to forecast after a recent change, when the next one is usually near."""
 
 PlainTest = RatioTest | RateTest | PairedAccuracyTest
-WindowOf = Callable[[int, int], Window]
-"""Returns a gate's window between two polls, where 0 is now."""
 
 _PLAIN_TESTS: dict[str, PlainTest] = {
     "Relative": RatioTest(),
@@ -68,27 +67,6 @@ _PLAIN_TESTS: dict[str, PlainTest] = {
 }
 _PLAIN_METRICS = frozenset({"ErrorRate", "Counters", "Accuracy"})
 _PAIR_COLUMNS = 3
-
-
-class GateForecast(Protocol):
-    """The state of one gate after each upcoming poll. Polls count from 1, and 0 is now."""
-
-    @property
-    def next_change(self) -> int:
-        """The first poll that changes a finding or the availability of counts."""
-        ...
-
-    def window(self, poll: int) -> Window:
-        """Return the window that the gate receives at a poll, after all earlier polls."""
-        ...
-
-    def merged_window(self, poll: int) -> Window | None:
-        """Return all windows up to a poll as one, or None if they cannot be merged."""
-        ...
-
-    def state(self, poll: int, counted: GateState) -> GateState:
-        """Return the state after a poll before `next_change`, given the core's merged count."""
-        ...
 
 
 def _find_plain_test(test: GateHypotheses) -> PlainTest | None:
@@ -102,38 +80,20 @@ def _find_plain_test(test: GateHypotheses) -> PlainTest | None:
     return _PLAIN_TESTS[test.comparison] if one_edge or metric in _PLAIN_METRICS else None
 
 
-@dataclass(slots=True)
 class StepwiseForecast:
-    """A forecast that the core computes one window at a time."""
-
-    _states: list[GateState]
-    _windows: list[Window]
+    """The states of one gate, which the core computes one window at a time."""
 
     def __init__(self, now: GateState, coming: Iterator[tuple[Window, GateState]]) -> None:
-        self._states, self._windows = [now], []
+        self.states = [now]
+        """The state after each poll before the next change. Polls count from 1, and 0 is now."""
+        self.windows: list[Window] = []
+        """The window that follows each of these states."""
         findings = _list_findings(now)
         for window, state in coming:
-            self._windows.append(window)
-            if state is not self._states[-1] and _list_findings(state) != findings:
+            self.windows.append(window)
+            if state is not self.states[-1] and _list_findings(state) != findings:
                 break
-            self._states.append(state)
-
-    @property
-    def next_change(self) -> int:
-        """See `GateForecast`."""
-        return len(self._states)
-
-    def window(self, poll: int) -> Window:
-        """See `GateForecast`."""
-        return self._windows[poll - 1]
-
-    def merged_window(self, poll: int) -> Window | None:
-        """See `GateForecast`."""
-        return None
-
-    def state(self, poll: int, counted: GateState) -> GateState:
-        """See `GateForecast`."""
-        return self._states[poll]
+            self.states.append(state)
 
 
 def _list_findings(state: GateState) -> tuple[object, ...]:
@@ -163,10 +123,10 @@ def _find_proof_changes(state: GateState, counts: FloatArray) -> BoolArray:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class VectorizedForecast:
-    """A forecast that is computed for all windows at once."""
+    """The states of one gate, which are computed for all windows at once."""
 
     before: Evidence
-    window_of: WindowOf
+    question: GateQuery
     harm: FloatArray
     safe: FloatArray
     """Log wealth after each poll. Shape: (polls, points)."""
@@ -176,10 +136,11 @@ class VectorizedForecast:
     optional: dict[str, FloatArray]
     """`bets`, `starts` and `bursts` after each poll, if the test keeps them."""
     next_change: int
+    """The first poll that changes a finding, or that may show an outage."""
 
     @classmethod
     def of(
-        cls, plain_test: PlainTest, now: GateState, rows: Counts, window_of: WindowOf
+        cls, plain_test: PlainTest, now: GateState, rows: Counts, question: GateQuery
     ) -> "VectorizedForecast":
         """Build the forecast of a gate from the counts of each poll."""
         test, evidence = now.test, now.evidence
@@ -215,9 +176,12 @@ class VectorizedForecast:
             changes = changes | (suspects != now.suspects_harm)
         if _may_confirm(now):
             changes = changes | _find_proof_changes(now, counts)
+        if test.kind == Metric.ERROR_RATE:
+            requests, failures = rows[:, ::2], rows[:, 1::2]
+            changes = changes | (failures >= np.maximum(FAILED_SHARE * requests, 1)).any(axis=1)
         return cls(
             before=evidence,
-            window_of=window_of,
+            question=question,
             harm=harm,
             safe=safe,
             e_harm=e_harm,
@@ -226,16 +190,11 @@ class VectorizedForecast:
             next_change=int(changes.argmax()) + 1 if changes.any() else len(rows) + 1,
         )
 
-    def window(self, poll: int) -> Window:
-        """See `GateForecast`."""
-        return self.window_of(poll - 1, poll)
-
-    def merged_window(self, poll: int) -> Window | None:
-        """See `GateForecast`."""
-        return self.window_of(0, poll)
-
     def state(self, poll: int, counted: GateState) -> GateState:
-        """See `GateForecast`. Intervals and late bets may differ in their last digits."""
+        """Return the state after a poll, given the core's count of all windows as one.
+
+        Intervals and late bets may differ in their last digits.
+        """
         before, row = self.before, poll - 1
         optional: dict[str, Any] = {
             name: tuple(values[row].tolist()) if values.ndim > 1 else int(values[row])
@@ -327,19 +286,18 @@ class FastForward:
         serving = self.world.observe(status.deployment)
         questions = build_queries(spec, status)
         steady = not status.stable_away and self.world.running.keys() <= serving.ready
-        if serving.error or not steady or not questions:
+        if serving.error or status.interruption or not steady or not questions:
             return status
         polls = min(self._precompute(questions), most, self._horizon)
-        coming = PrecomputedPolls(runner=self, spec=spec, status=status, forecasts={}, polls=polls)
+        coming = PrecomputedPolls(runner=self, spec=spec, status=status, polls=polls)
         for question in questions:
-            if (state := status.gates.get(question.gate)) is not None:
-                coming.forecasts[question.gate] = coming.build_forecast(state, question)
-        poll = coming.find_next_change()
-        before = coming.before(poll)  # compute this before the precomputed polls are consumed
-        self.world.skip(poll - 1, self.poll_interval)
-        self.polls += poll - 1
-        self._horizon = max(MIN_HORIZON, 4 * poll)
-        return before
+            if coming.polls > 1 and (state := status.gates.get(question.gate)) is not None:
+                coming.add_forecast(state, question)
+        quiet, status = coming.count_quiet_polls()
+        self.world.skip(quiet, self.poll_interval)
+        self.polls += quiet
+        self._horizon = max(MIN_HORIZON, 4 * (quiet + 1))
+        return status
 
     def _precompute(self, questions: tuple[GateQuery, ...]) -> int:
         """Precompute the upcoming polls, and return their number."""
@@ -348,28 +306,29 @@ class FastForward:
         return self.world.precompute(self.poll_interval)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(slots=True, kw_only=True)
 class PrecomputedPolls:
     """The upcoming polls, which stay valid as long as nothing changes."""
 
     runner: FastForward
     spec: Spec
     status: Status
-    forecasts: dict[str, GateForecast]
     polls: int
+    """The first poll that cannot be skipped. Each forecast can lower it for the next ones."""
+    _stepwise: dict[str, StepwiseForecast] = field(default_factory=dict)
+    _vectorized: dict[str, VectorizedForecast] = field(default_factory=dict)
 
-    def build_forecast(self, state: GateState, question: GateQuery) -> GateForecast:
+    def add_forecast(self, state: GateState, question: GateQuery) -> None:
         """Build the forecast of one gate."""
         world, test = self.runner.world, _find_plain_test(state.test)
         rows = None if test is None or state.error else world.columns(question, self.polls)
         if test is None or rows is None:
-            return StepwiseForecast(state, self._count_each(question))
-
-        def window_of(begin: int, end: int) -> Window:
-            cursor = world.window(question, ahead=begin).cursor if begin else question.cursor
-            return world.window(replace(question, cursor=cursor), ahead=end)
-
-        return VectorizedForecast.of(test, state, rows, window_of)
+            steps = StepwiseForecast(state, self._count_each(question))
+            self._stepwise[question.gate], change = steps, len(steps.states)
+        else:
+            whole = VectorizedForecast.of(test, state, rows, question)
+            self._vectorized[question.gate], change = whole, whole.next_change
+        self.polls = min(self.polls, change)
 
     def _count_each(self, question: GateQuery) -> Iterator[tuple[Window, GateState]]:
         """Yield each window of one gate with the state that the core computes from it."""
@@ -389,41 +348,36 @@ class PrecomputedPolls:
             windows=windows,
         )
 
-    def before(self, poll: int) -> Status:
-        """Return the status just before a poll."""
-        past = poll - 1
-        if past == 0:
-            return self.status
-        whole = filter(None, (forecast.merged_window(past) for forecast in self.forecasts.values()))
-        seen = self._observe(past, *whole)
-        counted = update_status(self.spec, self.status, seen).status.gates
-        gates = {
-            name: forecast.state(past, counted[name]) for name, forecast in self.forecasts.items()
-        }
-        return replace(self.status, gates={**self.status.gates, **gates})
-
-    def find_next_change(self) -> int:
-        """Return the first poll at which a verdict changes or the core acts, else the last one.
+    def count_quiet_polls(self) -> tuple[int, Status]:
+        """Return how many polls would only add counts, and the status after them.
 
         Before a verdict, a concern or a proof for bursts changes, only elapsed time can make the
         core act, and a deadline that has passed stays passed. If the core does not act at one poll,
         it therefore acts at no earlier one.
         """
-        news = min(self.polls, *(forecast.next_change for forecast in self.forecasts.values()))
-        stays, moves = 0, news
-        if news > 1 and self._stays(news - 1):
-            return news
-        while moves - stays > 1:
-            middle = (stays + moves) // 2
-            stays, moves = (middle, moves) if self._stays(middle) else (stays, middle)
-        return moves
+        quiet, status, acting, poll = 0, self.status, self.polls, self.polls - 1
+        while acting - quiet > 1:
+            if (later := self._skip_to(poll)) is None:
+                acting = poll
+            else:
+                quiet, status = poll, later
+            poll = (quiet + acting) // 2
+        return quiet, status
 
-    def _stays(self, poll: int) -> bool:
-        """Return whether the core would only update counts at a poll."""
-        before = self.before(poll)
-        seen = self._observe(poll, *(forecast.window(poll) for forecast in self.forecasts.values()))
-        decision = apply_rules(self.spec, before, seen)
-        return not decision.events and _without_counts(decision.status) == _without_counts(before)
+    def _skip_to(self, poll: int) -> Status | None:
+        """Return the status after a poll, or None if the core would act at that poll."""
+        world, status, stepwise = self.runner.world, self.status, self._stepwise
+        merged = (world.window(one.question, ahead=poll) for one in self._vectorized.values())
+        counted = update_status(self.spec, status, self._observe(poll, *merged)).status.gates
+        gates = dict(status.gates)
+        gates |= {name: one.state(poll, counted[name]) for name, one in self._vectorized.items()}
+        earlier = gates | {name: one.states[poll - 1] for name, one in stepwise.items()}
+        seen = self._observe(poll, *(one.windows[poll - 1] for one in stepwise.values()))
+        decision = apply_rules(self.spec, replace(status, gates=earlier), seen)
+        if decision.events or _without_counts(decision.status) != _without_counts(status):
+            return None
+        gates |= {name: one.states[poll] for name, one in stepwise.items()}
+        return replace(status, gates=gates)
 
 
 def _without_counts(status: Status) -> Status:
