@@ -27,6 +27,7 @@ from sluice.services.installation.target import Target
 from sluice_components.materialize.stage import fill_package_plain
 from sluice_components.project.load import load_project
 from sluice_components.register.stage import RegistryLocation, register
+from sluice_components.registry import KUBEFLOW_POD_TAG
 from sluice_components.registry import connect as connect_registry
 from sluice_components.registry_address import find_addresses
 from sluice_core.api.load import load
@@ -652,6 +653,20 @@ def test_a_scheduled_batch_needs_no_cluster_yaml(cluster):
         cluster.connect("ml-pipeline", double.url)
         line = "predict churn s3://a/in.csv -o s3://a/out.csv --cluster --no-wait --json -n shop"
         assert json.loads(succeed(cluster, line).stdout)["run"] in double.runs
+
+
+def test_a_followed_run_reports_its_model_without_a_project_file(trained, registry):
+    with kubeflow_double() as double:
+        trained.connect("ml-pipeline", double.url)
+        line = "predict churn s3://a/in.csv -o s3://a/out.csv --cluster --no-wait --json -n shop"
+        run = json.loads(succeed(trained, line).stdout)["run"]
+        double.paint(run, "SUCCEEDED", {"register": "SUCCEEDED"})
+        assert "no model version" in succeed(trained, f"train --run {run} -n shop").stderr
+        pod = f"train-{run[:5]}-register-1"
+        connect_registry(registry.url).set_model_version_tag(MODEL, "1", KUBEFLOW_POD_TAG, pod)
+        done = succeed(trained, f"train --run {run} -n shop -o json")
+    assert json.loads(done.stdout)["model"] == f"models:/{MODEL}/1"
+    assert f"models:/{MODEL}/1  {registry.digest[:19]}" in done.stderr
 
 
 def test_runs_and_versions_come_from_the_registry_of_the_cluster(trained, tmp_path):

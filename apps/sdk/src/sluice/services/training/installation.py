@@ -140,7 +140,7 @@ class ClusterTraining:
         is_kubeflow = self._uses_kubeflow(options)
         options = add_installed_settings(options, installation, kubeflow=is_kubeflow)
         if mode.run:
-            return resume_run(options, mode.run, wait=mode.wait)
+            return self._add_model(resume_run(options, mode.run, wait=mode.wait), options)
         project = options.load_project()
         self._require_registry(options)
         options = self._provide_sources(project, options)
@@ -149,7 +149,7 @@ class ClusterTraining:
         if mode.pods:
             return train_in_pods(options, mode.workspace, installation.api)
         if is_kubeflow:
-            return self._train_in_kubeflow(options, project)
+            return self._train_in_kubeflow(options)
         commit, cluster = find_commit(options.file.parent), options.load_cluster()
         name = start_job(
             installation.api, project, cluster, commit, mode.key, trainer=options.trainer
@@ -189,32 +189,26 @@ class ClusterTraining:
         base = upload_local_sources(sources, self.installation)
         return replace(options, defaults={**options.defaults, "base": base})
 
-    def _train_in_kubeflow(self, options: PipelineOptions, project: Project) -> Plain:
-        settings = options.load_cluster().settings
-        if settings.pages == KUBEFLOW_PAGES:
+    def _train_in_kubeflow(self, options: PipelineOptions) -> Plain:
+        if options.load_cluster().settings.pages == KUBEFLOW_PAGES:
             inform(Text("to see the run, use {}", options.target.name_command("open", "kubeflow")))
         result = train_in_kubeflow(options, wait=self.mode.wait, key=self.mode.key)
+        return self._add_model(result, options)
+
+    def _add_model(self, result: Plain, options: PipelineOptions) -> Plain:
+        """Add the version that a run registered. Kubeflow's API does not report outputs."""
+        settings, run = options.load_cluster().settings, result["run"]
         if not self.mode.wait or settings.tracking_uri:
             return result
-        return result | self._find_model(
-            project, result["run"], find_workflow(settings, result["run"])
-        )
-
-    def _find_model(self, project: Project, run: str, workflow: str) -> Plain:
-        """Return the version that a run registered. Kubeflow's API does not report outputs."""
-        name, registry = (
-            project.registered_name,
-            connect_registry(self.installation.open_registry()),
-        )
-        for version in registry.search_model_versions(
-            f"name='{name}'", order_by=["last_updated_timestamp DESC"], max_results=1000
+        of_run = f"tags.`{KUBEFLOW_POD_TAG}` LIKE '{find_workflow(settings, run)}-%'"
+        for version in connect_registry(self.installation.open_registry()).search_model_versions(
+            of_run, order_by=["last_updated_timestamp DESC"], max_results=1
         ):
-            if version.tags.get(KUBEFLOW_POD_TAG, "").startswith(f"{workflow}-"):
-                model, digest = f"models:/{name}/{version.version}", version.tags[DIGEST_TAG]
-                inform(f"{model}  {digest[:19]}")
-                return {"model": model, "digest": digest}
-        inform(f"no version of {name} in this installation's registry refers to run {run}")
-        return {}
+            model, digest = f"models:/{version.name}/{version.version}", version.tags[DIGEST_TAG]
+            inform(f"{model}  {digest[:19]}")
+            return result | {"model": model, "digest": digest}
+        inform(f"no model version in this installation's registry refers to run {run}")
+        return result
 
     def _follow_job(self, name: str, options: PipelineOptions) -> Plain:
         namespace = self.installation.namespace
