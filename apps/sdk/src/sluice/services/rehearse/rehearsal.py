@@ -52,7 +52,7 @@ from sluice.services.rehearse.report import (
 
 LOG_LINES: Final = 10
 """The maximum number of progress lines in a log."""
-ROUNDS: Final = (20, 40, 80, 200)
+ROUNDS: Final = (20, 40, 60, 100, 200)
 """By default, the numbers of rollouts after which a candidate stops if its result is clear."""
 MAX_RATE: Final = 10**9
 """The highest request rate. At much higher rates, the simulated counts overflow."""
