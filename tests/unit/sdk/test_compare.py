@@ -264,6 +264,7 @@ def test_zeros_caps_outliers_and_prices_are_no_placeholders(options):
         ({"time": with_cell("day", None)}, "1 row without a time"),
         ({"time": ROWS.day.dt.day}, "read as days"),
         ({"time": ROWS.index // 8}, "read as days"),
+        ({"data": ROWS.assign(yr=ROWS.day.dt.day[1:] + 1990), "time": "yr"}, "read as years"),
         ({"stable": with_cell("old", None)}, "1 row without both predictions"),
         (AMOUNTS | {"stable": with_cell("a_old", 900)}, "limits outlying errors"),
         (AMOUNTS | {"candidate": ROWS.a_new.where(ROWS.index % 4 > 0, ROWS.amount)}, "memorized"),

@@ -42,6 +42,7 @@ _SHORTER_THAN_DAY: Final = re.compile(
     r"hour|minute|sec|step|(^|_)(hr|min|ms)s?($|_)", re.IGNORECASE
 )
 _LAST_CLOCK_TIME, _HOUR_MINUTES, _FEWEST_CLOCK_HOURS = 2400, 60, 6
+_YEARS: Final = (1800, 2200)
 _CALENDAR: Final = (-62_135_596_800, 253_402_300_800)
 """The years 1 to 9999 in seconds since 1970."""
 
@@ -66,6 +67,10 @@ def read_times(column: Column, notes: list[str]) -> FloatArray:
             notes.append(f"The numbers in {column.name!r} are read as spreadsheet dates.")
         times = column.read_times()
         times = times + find_offsets(column.cells, times, column.format.timezone)
+    elif _are_years(column):
+        notes.append(f"The numbers in {column.name!r} are read as years. Each counts as one day.")
+        starts = (column.numbers - 1970).astype("M8[Y]")
+        times = (starts - np.datetime64(0, "s")) / np.timedelta64(1, "s")
     else:
         _require_day_numbers(column)
         notes.append(
@@ -75,6 +80,12 @@ def read_times(column: Column, notes: list[str]) -> FloatArray:
     if (is_far := (times < _CALENDAR[0]) | (times >= _CALENDAR[1])).any():
         raise column.refuse_cell(int(is_far.argmax()), "a time in the years 1 to 9999")
     return times
+
+
+def _are_years(column: Column) -> bool:
+    is_named = re.search(r"year|(^|_)yr($|_)", column.name, re.IGNORECASE)
+    is_within = _YEARS[0] <= np.nanmin(column.numbers) <= np.nanmax(column.numbers) <= _YEARS[1]
+    return bool(is_named and is_within and not column.has_fractions)
 
 
 def _require_day_numbers(column: Column) -> None:
