@@ -32,7 +32,8 @@ _MAX_ROWS, _MAX_ENTRIES = 20_000, 200_000
 """The search uses an attempt's first labels, among its first predictions."""
 _NOT_RECORDED: Final = (
     "No inputs were recorded for these rows. Set spec.recording, and the next explanation also"
-    " searches the inputs."
+    " searches the inputs. To search them now, pass a table with these rows and their labels to"
+    " `sluice rollout backtest`."
 )
 _NOT_SEARCHED: Final = (
     "To search the recorded inputs too, run `sluice rollout backtest {} --recorded`."

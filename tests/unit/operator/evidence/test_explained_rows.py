@@ -55,6 +55,7 @@ def test_pairs_count_once_with_their_corrected_labels(tmp_path):
     (found,) = why.findings
     assert (found.where, found.rows, why.rows) == ('label = "c"', sum(LABELS == "c"), ROWS)
     assert "spec.recording" in why.notes[0]
+    assert "sluice rollout backtest" in why.notes[0]
 
 
 @pytest.mark.parametrize("settings", [ACCURACY, CANARY])
