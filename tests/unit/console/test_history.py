@@ -202,7 +202,7 @@ def test_a_gap_is_marked_and_bad_input_stays_in_the_form(console):
     for query, status, words in (
         ("at&time=<soon>", 400, "is not a time"),
         ("request&id=<soon>", 404, "no prediction"),
-        ("model&model=<soon>", 404, "no digest"),
+        ("model&model=<soon>", 404, "no model"),
         ("exceptions&deployment=<soon>", 404, "no deployment"),
     ):
         response = console.get(f"/audit?question={query}")
