@@ -399,6 +399,8 @@ class Evaluation(ReportModel):
     """For regression, the residuals, actual minus predicted (y), against the predictions (x)."""
     interval: PredictionInterval | None = None
     """For regression, the prediction interval. `interval_coverage` is its hold-out coverage."""
+    widened: PredictionInterval | None = Field(default=None, exclude_if=_is_absent)
+    """The interval that the package has instead, if the hold-out proves `interval` too narrow."""
     importances: tuple[Importance, ...]
     importance_metric: str
     slices: tuple[Slice, ...]

@@ -212,10 +212,6 @@ class _Remake:
             return  # the two models take different columns, so they cannot be compared
         if not self.has_refit:  # otherwise the package holds only the final fit
             yield from self._compare_model()
-        interval = contract.interval
-        margin = self._facts.get("interval", {}).get("margin")
-        if interval is not None and not _is_equal(interval.margin, margin):
-            yield f"the prediction interval margin was {interval.margin:.6g} and is now {margin}"
 
     def evaluate(self) -> Iterator[str]:
         """Measure the model on the hold-out."""
@@ -235,6 +231,12 @@ class _Remake:
             validate=lambda _: read_history(self._recorded),  # it depends on earlier runs
         )
         self._run_checks()
+        # Packages from before 0.5.0 were never widened.
+        margins = [one.margin for one in (found.widened, found.interval) if one]
+        interval = self._recorded.contract.interval
+        if interval and not any(_is_equal(interval.margin, one) for one in margins):
+            margin = next(iter(margins), None)
+            yield f"the prediction interval margin was {interval.margin:.6g} and is now {margin}"
         for name, then in self._recorded.metrics.get("metrics", {}).items():
             now = found.metrics.get(name)
             if not _is_equal(then, now):

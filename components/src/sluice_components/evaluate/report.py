@@ -151,12 +151,14 @@ def _search_table(search: Search) -> Table:
 def _interval_table(found: Evaluation) -> Table | None:
     if found.interval is None:
         return None
-    facts = (
+    facts = [
         ("target coverage", f"{found.interval.coverage:.1%}"),
         ("coverage on the hold-out", f"{found.metrics['interval_coverage']:.1%}"),
         ("bounds", f"the prediction ± {format_margin(found.interval)}"),
         ("method", f"split conformal, on {found.interval.rows:,} training rows"),
-    )
+    ]
+    if found.widened:
+        facts.append(("served bounds, widened to fit", f"± {format_margin(found.widened)}"))
     return ("prediction interval", "value"), facts
 
 

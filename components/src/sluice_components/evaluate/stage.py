@@ -84,6 +84,7 @@ from sluice_components.model_inputs import (
 from sluice_components.objective import apply_objective
 from sluice_components.parameter import unpack
 from sluice_components.personal import hide_groups
+from sluice_components.prediction_interval import widen
 from sluice_components.project.checks import Acceptance, Champion, Checks
 from sluice_components.project.metrics import Metric
 from sluice_components.project.target import StatedObjective
@@ -308,6 +309,7 @@ def _describe_task(predictions: AnyPredictions, positive: str | None) -> dict[st
             "actual": count_points(said, truth),
             "residuals": count_points(said, truth - said),
             "interval": predictions.interval,
+            "widened": predictions.interval and widen(predictions.interval, said, truth),
         }
     return {
         "classes": predictions.classes,

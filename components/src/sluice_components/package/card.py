@@ -77,7 +77,13 @@ def _history(history: History) -> str:
 
 
 def _interval(found: Evaluation) -> Iterator[str]:
-    if found.interval is not None:
+    if found.widened is not None:
+        yield (
+            f"Prediction interval: ± {format_margin(found.widened)}, widened to cover "
+            f"{found.widened.coverage:.1%} of the hold-out, because the one from training rows "
+            f"covered only {found.metrics['interval_coverage']:.1%}"
+        )
+    elif found.interval is not None:
         yield (
             f"Prediction interval: ± {format_margin(found.interval)}, calibrated to cover "
             f"{found.interval.coverage:.1%} of true values (split conformal, on "

@@ -92,7 +92,8 @@ def package(inputs: PackageInputs, project: Project, to: Path) -> str:
     _require_empty_folder(to)
     seen = _drop_features(project, inputs.found)
     rule = inputs.rule or inputs.found.output_rule
-    contract = build_contract(seen, inputs.model, inputs.found.interval, rule)
+    interval = inputs.found.widened or inputs.found.interval
+    contract = build_contract(seen, inputs.model, interval, rule)
     save_model(inputs.model, contract, to)
     lineage = build_lineage(project, inputs.found, inputs.origin, inputs.model)
     if reviewed := read_review_report(inputs.train.attrs):

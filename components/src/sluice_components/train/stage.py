@@ -27,6 +27,7 @@ from sluice_components.model_inputs import (
 from sluice_components.objective import count_classes, require_evident_class
 from sluice_components.owners import identify_owners
 from sluice_components.parameter import unpack
+from sluice_components.prediction_interval import calibrate, choose_calibration_rows
 from sluice_components.project.config import as_parameter
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
@@ -38,7 +39,6 @@ from sluice_components.train.estimator import build_estimator, match_class_weigh
 from sluice_components.train.feature_selection import Examples, select_features
 from sluice_components.train.own_function import add_columns, build_own_step, import_shipped
 from sluice_components.train.own_training import Recipe, fit_own
-from sluice_components.train.prediction_interval import calibrate, choose_calibration_rows
 from sluice_components.train.preprocessing import build_pipeline, use_dense_columns
 from sluice_components.train.threshold import ThresholdPlan, tune_threshold
 

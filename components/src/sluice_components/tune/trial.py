@@ -32,11 +32,11 @@ from sluice_components.holdout_predictions import (
 )
 from sluice_components.model_inputs import select_inputs, select_truth
 from sluice_components.owners import identify_owners
+from sluice_components.prediction_interval import choose_calibration_rows
 from sluice_components.project.estimator import Estimator
 from sluice_components.project.features import Features
 from sluice_components.project.metrics import AnyMetric, RegressionMetric
 from sluice_components.reviewed_rows import drop_reviewed
-from sluice_components.train.prediction_interval import choose_calibration_rows
 from sluice_components.train.stage import train
 
 Mask = NDArray[np.bool_]

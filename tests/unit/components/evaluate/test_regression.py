@@ -125,6 +125,17 @@ def test_the_evaluation_has_the_regression_results(found):
     assert Evaluation.model_validate_json(found.model_dump_json()) == found
 
 
+def test_only_an_interval_that_is_too_narrow_for_the_hold_out_is_widened(found):
+    later, model = rides(seed=9), ride_model()
+    later["minutes"] += 12  # twice the noise
+    config = EvaluationConfig(target="minutes", features=FEATURES.names, interval=INTERVAL)
+    shifted = evaluate(model, examples(rides()), examples(later), config)
+    errors = (later["minutes"] - model.predict(later[list(FEATURES.names)])).abs()
+    assert found.widened is None
+    assert shifted.metrics["interval_coverage"] < 0.5
+    assert (errors <= shifted.widened.margin).mean() == pytest.approx(0.9, abs=0.01)
+
+
 def test_groups_are_compared_by_their_errors(found):
     (part,) = found.protected
     assert {group.value for group in part.groups} == {"AA", "BB", "CC"}

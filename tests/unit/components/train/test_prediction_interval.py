@@ -8,7 +8,7 @@ import pytest
 from sklearn.tree import DecisionTreeRegressor
 from sluice_components.dataset import write_frame
 from sluice_components.errors import TrainingError
-from sluice_components.train.prediction_interval import choose_calibration_rows, find_margin
+from sluice_components.prediction_interval import choose_calibration_rows, find_margin
 from sluice_components.train.stage import train_plain
 from support.messages import raises
 

@@ -96,7 +96,22 @@ def calibrate(
     return build(margin=margins[power], power=power, least=least)
 
 
+def widen(
+    interval: PredictionInterval, predicted: NDArray[np.float64], truth: NDArray[np.float64]
+) -> PredictionInterval | None:
+    """Calibrate on the hold-out if that proves the interval too narrow, by three standard errors.
+
+    This happens if the data changes over time. The hold-out then has the newer errors.
+    """
+    rows, stated = len(truth), interval.coverage
+    sizes = interval.model_copy(update={"margin": 1.0}).find_margins(predicted)
+    errors = np.abs(truth - predicted) / sizes
+    if (errors <= interval.margin).mean() >= stated - 3 * math.sqrt(stated * (1 - stated) / rows):
+        return None
+    return interval.model_copy(update={"margin": find_margin(errors, stated), "rows": rows})
+
+
 def find_margin(errors: NDArray[np.float64], coverage: float) -> float:
     """Return the margin that contains the next error with at least this probability."""
     place = math.ceil(round((len(errors) + 1) * coverage, 6))
-    return float(np.sort(np.abs(errors))[place - 1])
+    return float(np.sort(np.abs(errors))[min(place, len(errors)) - 1])
