@@ -12,7 +12,6 @@ import pandas as pd
 from numpy.typing import NDArray
 
 from sluice_components.evaluate.metrics import measure, positive_classes
-from sluice_components.evaluate.tree_memory import remember_trees
 from sluice_components.evaluation_report import Importance
 from sluice_components.holdout_predictions import (
     AnyPredictions,
@@ -55,7 +54,6 @@ def importances(
     metric = importance_metric(known)
     whole = measure(metric, known) or 0.0
     found, repeated = [], pd.concat([some] * REPEATS, ignore_index=True)
-    model = remember_trees(model, some)
     for feature in inputs.columns:
         scored = _shuffled(model, repeated, known, feature, random, metric)
         losses = [whole - value for value in scored]
