@@ -4163,7 +4163,7 @@ spec:
                     message:
                       description: Why it is not ready.
                       type: string
-                      maxLength: 512
+                      maxLength: 4096
                     observedWeight:
                       description: Percentage of requests that the router sends to it. Absent if unknown.
                       type: integer
@@ -4652,8 +4652,7 @@ spec:
                 type: array
                 items:
                   type: string
-                  maxLength: 512
-                maxItems: 64
+                  maxLength: 4096
               interruption:
                 description: An outage of both revisions that the rollout is waiting out.
                 type: object

@@ -4,8 +4,11 @@ from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+import yaml
+from jsonschema import Draft7Validator
 from sluice_operator.controller.status import StatusView
 from sluice_operator.rollout.rules.failover import fail_over_to_candidate
+from support.house import ROOT
 from support.rollout.screens import read_view
 from support.rollout.specs import CANDIDATE, NOW, STABLE, sight, spec, status
 
@@ -28,3 +31,13 @@ def test_a_ready_revision_reports_why_its_replacement_pod_fails():
     assert (ready["status"], ready["message"].endswith("other predictions")) == ("True", True)
     body = {"metadata": {"name": "churn"}, "spec": spec().to_dict(), "status": shown}
     assert read_view(body)["failed"] == {STABLE.name: "other predictions"}
+
+
+def test_a_long_failure_and_many_new_inputs_fit_the_crd():
+    seen = sight(ready=frozenset({STABLE.name}), failed={CANDIDATE.name: "Traceback " * 500})
+    names = tuple(f"input/column{one}" for one in range(1000))
+    view = StatusView(spec=spec(), status=status(new_inputs=names), seen=seen)
+    crd = yaml.safe_load(next(ROOT.glob("manifests/crd*/*modeldeployments*")).read_text())
+    schema = crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"]
+    errors = Draft7Validator(schema).iter_errors(view.to_dict({"metadata": {}}))
+    assert [one.json_path for one in errors] == []

@@ -111,7 +111,7 @@ class ServedRevisionStatus(StatusModel):
     """Whether it serves requests."""
     failed: bool = False
     """Whether it cannot become ready without a change."""
-    message: Line = ""
+    message: Text = ""
     """Why it is not ready."""
     observed_weight: Percent | None = None
     """Percentage of requests that the router sends to it. Absent if unknown."""
@@ -844,7 +844,7 @@ class RolloutState:
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
     accepted: Annotated[tuple[Word, ...], Field(max_length=256)] = ()
     """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
-    new_inputs: Annotated[tuple[Line, ...], Field(max_length=64)] = ()
+    new_inputs: tuple[Text, ...] = ()
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     outages: Count = 0
     """The number of such outages in this attempt."""

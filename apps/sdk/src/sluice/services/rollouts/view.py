@@ -21,7 +21,6 @@ def build_view(target: Target, snapshot: Snapshot) -> dict[str, Any]:
         return {"name": snapshot.name, "phase": "Pending", "modelNames": {}, **unknown}
     status, stored, revisions = snapshot.status, snapshot.body["status"], snapshot.revisions
     step, weights = snapshot.step, snapshot.weights
-    serving = stored.get("serving", ())  # the typed status shortens long messages
     optional = {
         "why": snapshot.summarize_loss(status.attempt),
         "stream": snapshot.stream,
@@ -47,7 +46,7 @@ def build_view(target: Target, snapshot: Snapshot) -> dict[str, Any]:
         "peakWeight": status.traffic.peak_weight,
         "observed": None if weights is None else {"weights": weights, "mirror": snapshot.mirrors},
         "ready": snapshot.ready,
-        "failed": {one["name"]: one["message"] for one in serving if one.get("failed")},
+        "failed": {one.name: one.message for one in status.serving if one.failed},
         "gates": [
             *map(_gate_to_dict, stored.get("gates") or snapshot.body["spec"].get("gates") or ())
         ],
