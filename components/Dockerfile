@@ -1,5 +1,5 @@
 # The image for pipeline steps, the monitor and backups. Build it from the repository root:
-#   docker build -f components/Dockerfile --tag sluice-components:0.4.0 .
+#   docker build -f components/Dockerfile --tag sluice-components:0.5.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS uv
@@ -64,7 +64,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     ORT_DISABLE_TELEMETRY=1
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-components" \
       org.opencontainers.image.description="Sluice pipeline steps and monitor" \

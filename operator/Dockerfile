@@ -1,5 +1,5 @@
 # The operator: watches ModelDeployments and moves traffic. Build from the root of the repository:
-#   docker build -f operator/Dockerfile --tag sluice-operator:0.4.0 .
+#   docker build -f operator/Dockerfile --tag sluice-operator:0.5.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS uv
@@ -38,7 +38,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     PYTHONUNBUFFERED=1
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-operator" \
       org.opencontainers.image.description="Watches ModelDeployments and moves their traffic" \

@@ -1,7 +1,7 @@
-"""Store packages that a released commit builds, with the predictions that it gives for them.
+"""Store packages that a release builds, with the predictions that it gives for them.
 
-`tests/serving/test_released_packages.py` repeats the predictions. Run this once per release, with
-the library versions of that commit installed.
+`tests/serving/test_released_packages.py` repeats the predictions. Run this once per release, in a
+checkout of that release: `.venv/bin/python tools/record_packages.py VERSION`.
 """
 
 import argparse
@@ -11,7 +11,6 @@ import multiprocessing
 import os
 import pickle
 import shutil
-import subprocess
 import sys
 import tarfile
 from pathlib import Path
@@ -33,8 +32,6 @@ from threadpoolctl import threadpool_limits
 from xgboost import XGBRegressor
 
 ROOT = Path(__file__).parents[1]
-FIRST_RELEASE = "3f53815"
-"""It has only scikit-learn's estimators, numeric and categorical features, and no import."""
 NUMBERS = ["size", "weight"]
 TYPES = {"size": "integer", "weight": "float", "city": "string", "note": "string"}
 TYPES |= {"sent": "timestamp", "late": "string", "days": "float"}
@@ -46,11 +43,18 @@ TRAINED: dict[str, tuple[str, dict[str, Any], dict[str, Any]]] = {
     "text": ("sklearn.linear_model.Ridge", {}, {"text": ["note"], "dates": ["sent"]}),
     "xgboost": ("xgboost.XGBClassifier", SMALL, {}),
     "function": ("lightgbm.LGBMClassifier", SMALL, {"function": "parcels.prepare"}),
+    "lags": ("sklearn.linear_model.Ridge", {}, {"lags": ["size"], "dates": ["sent"]}),
+    "own": ("parcels.fit", {}, {}),
 }
+REGRESSIONS = ("text", "lags", "own")
 MODULE = """import types
 
 def prepare(rows):
     return rows.assign(density=rows["weight"].fillna(20) / rows["size"])
+
+def fit(rows):
+    scale = (rows["days"] / prepare(rows)["density"]).median()
+    return lambda rows: scale * prepare(rows)["density"]
 
 def _load_pyfunc(path):
     return types.SimpleNamespace(predict=lambda rows: prepare(rows)["density"].to_numpy())
@@ -58,38 +62,32 @@ def _load_pyfunc(path):
 
 
 def main() -> None:
-    """Write the archive of one commit."""
+    """Write the archive of one release."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit")
-    commit = parser.parse_args().commit
+    parser.add_argument("version")
+    archive = ROOT / f"tests/serving/earlier/packages-{parser.parse_args().version}.tar.xz"
     os.environ.update(MLFLOW_DISABLE_TELEMETRY="true", MLFLOW_UV_AUTO_DETECT="false")
     threadpool_limits(1)  # OpenMP can hang after a fork
-    with TemporaryDirectory() as source, TemporaryDirectory() as work:
-        tree = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
-        subprocess.run(["tar", "-x", "-C", source], input=tree, check=True)
-        folders = [str(one) for one in Path(source).rglob("src")]
-        sys.path[:0], os.environ["PYTHONPATH"] = folders, os.pathsep.join(folders)
+    with TemporaryDirectory() as work:
         os.chdir(work)
-        _record(is_first=commit == FIRST_RELEASE)
-        with tarfile.open(ROOT / f"tests/serving/earlier/packages-{commit}.tar.xz", "w:xz") as tar:
+        _record()
+        with tarfile.open(archive, "w:xz") as tar:
             tar.add("packages", ".")
 
 
-def _record(*, is_first: bool) -> None:
+def _record() -> None:
     importlib.import_module("mlflow.sklearn")  # once for all forked commands
     rows, live = _build_rows(600, seed=0), _build_rows(60, seed=1)
     live.loc[:2, "city"] = "Unknown"
     rows.to_csv("rows.csv", index=False)
     Path("parcels.py").write_text(MODULE, encoding="utf-8")
-    for name in list(TRAINED)[: 3 if is_first else None]:
+    for name in TRAINED:
         _train(name)
-    for file in () if is_first else _save_models(rows):
+    for file in _save_models(rows):
         to = f"packages/imported-{Path(file).stem}"
         _run("package", "--from", file, "--data", "rows.csv", "--to", to)
     columns = live.astype({"sent": str}).astype(object).where(live.notna(), None).to_dict("list")
-    models = {
-        one.name: _predict(one, live, is_first=is_first) for one in Path("packages").iterdir()
-    }
+    models = {one.name: _predict(one, live) for one in Path("packages").iterdir()}
     expected = json.dumps({"columns": columns, "models": models}, sort_keys=True)
     Path("packages/expected.json").write_text(expected, encoding="utf-8")
 
@@ -112,18 +110,19 @@ def _build_rows(count: int, seed: int) -> pd.DataFrame:
 
 def _train(name: str) -> None:
     estimator, parameters, features = TRAINED[name]
+    kind = "function" if estimator.startswith("parcels.") else "class"
     project = {
         "name": name,
         "source": {"path": "rows.csv"},
         "schema": [
-            {"name": column, "type": kind, "nullable": column in {"weight", "city"}}
-            for column, kind in TYPES.items()
+            {"name": column, "type": type_, "nullable": column in {"weight", "city"}}
+            for column, type_ in TYPES.items()
         ],
-        "target": {"column": "days" if name == "text" else "late"},
+        "target": {"column": "days" if name in REGRESSIONS else "late"},
         "time": "sent",
         "features": {"numeric": NUMBERS, "categorical": ["city"], **features},
         "split": {"method": "temporal", "holdout": 0.2},
-        "estimator": {"class": estimator, "parameters": parameters},
+        "estimator": {kind: estimator, "parameters": parameters},
     }
     Path("sluice.yaml").write_text(json.dumps(project), encoding="utf-8")
     before = set(Path().rglob("manifest.json"))
@@ -164,16 +163,12 @@ def _run(*words: str) -> None:
         raise SystemExit(f"`sluice {' '.join(words)}` failed")
 
 
-def _predict(folder: Path, rows: pd.DataFrame, *, is_first: bool) -> dict[str, Any]:
+def _predict(folder: Path, rows: pd.DataFrame) -> dict[str, Any]:
     load = importlib.import_module
     package = load("sluice_package.package").ModelPackage.open(folder)
     rows = rows[[one.name for one in package.contract.input.columns]]
-    if is_first:
-        model = load("sluice_serving.model_file").load_model(package)
-        found = load("sluice_serving.predictor").Predictor(model, package.contract).answer(rows)
-    else:
-        predictor = load("sluice_package.predictor").load_predictor(package)
-        found = predictor.predict_columns({name: rows[name].to_numpy() for name in rows})
+    predictor = load("sluice_package.predictor").load_predictor(package)
+    found = predictor.predict_columns({name: rows[name].to_numpy() for name in rows})
     return {"predictions": found.predictions, "confidences": found.confidences}
 
 

@@ -2,7 +2,7 @@
 
 Run it once per release, with the interpreter and the tests of a checkout of that release:
 
-    PYTHONPATH=RELEASE/tests RELEASE/.venv/bin/python tools/record_state.py COMMIT
+    PYTHONPATH=RELEASE/tests RELEASE/.venv/bin/python tools/record_state.py VERSION
 
 `tests/contracts/test_released_state.py` opens the archive with the current code.
 """
@@ -58,10 +58,10 @@ STEPS = [
 
 
 def main() -> None:
-    """Write the archive of one commit."""
+    """Write the archive of one release."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit")
-    archive = ROOT / f"tests/contracts/earlier/state-{parser.parse_args().commit}.tar.xz"
+    parser.add_argument("version")
+    archive = ROOT / f"tests/contracts/earlier/state-{parser.parse_args().version}.tar.xz"
     writers = (_write_homes, _write_sqlite, _write_imports, _write_environment, _write_backup)
     with TemporaryDirectory() as work, TemporaryDirectory() as scratch:
         expected = {}

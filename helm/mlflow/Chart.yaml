@@ -2,8 +2,8 @@ apiVersion: v2
 name: mlflow
 description: MLflow, backed by PostgreSQL and an object store
 type: application
-version: 0.4.0
-appVersion: "0.4.0"
+version: 0.5.0
+appVersion: "0.5.0"
 kubeVersion: ">=1.30.0-0"
 dependencies:
-  - {name: common, version: 0.4.0, repository: "file://../common"}
+  - {name: common, version: 0.5.0, repository: "file://../common"}

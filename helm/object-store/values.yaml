@@ -90,7 +90,7 @@ buckets:
     # Image repository.
     repository: sluice-mlflow
     # Image tag. Defaults to the chart's appVersion. `latest` is rejected.
-    tag: 0.4.0
+    tag: 0.5.0
     # Image digest. If set, it is used instead of the tag.
     digest: ''
     # Image pull policy.

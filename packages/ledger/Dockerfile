@@ -1,5 +1,5 @@
 # The ledger as a service. Build from the root of the repository:
-#   docker build -f packages/ledger/Dockerfile --tag sluice-ledger:0.4.0 .
+#   docker build -f packages/ledger/Dockerfile --tag sluice-ledger:0.5.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS uv
@@ -34,7 +34,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     PYTHONUNBUFFERED=1
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-ledger" \
       org.opencontainers.image.description="Predictions joined with delayed labels, over HTTP" \

@@ -1,5 +1,5 @@
 # Serves model packages under Seldon Core 1 with `protocol: seldon`. Build from the root of the repository:
-#   docker build -f packages/serving-v1/Dockerfile --tag sluice-serving-v1:0.4.0 .
+#   docker build -f packages/serving-v1/Dockerfile --tag sluice-serving-v1:0.5.0 .
 # The libraries that seldon-core 1.17 pins cannot load the models, so the wrapper calls a worker in a second environment.
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
@@ -52,7 +52,7 @@ ENV PATH=/opt/sluice/serving-v1/bin:$PATH \
     SLUICE_WORKER_PYTHON=/opt/sluice/bin/python
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-serving-v1" \
       org.opencontainers.image.description="Serves model packages under Seldon Core 1" \

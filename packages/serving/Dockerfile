@@ -1,6 +1,6 @@
 # MLServer with Sluice's runtime: `mlserver` of Seldon Core 2, `SLUICE_SERVER` of Seldon Core 1.
 # Build from the root of the repository:
-#   docker build -f packages/serving/Dockerfile --tag sluice-serving:0.4.0 .
+#   docker build -f packages/serving/Dockerfile --tag sluice-serving:0.5.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS uv
@@ -54,7 +54,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     SLUICE_SPOOL=/var/lib/sluice/spool
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-serving" \
       org.opencontainers.image.description="Serves model packages with MLServer" \

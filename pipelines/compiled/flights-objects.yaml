@@ -11,11 +11,11 @@ spec:
 apiVersion: pipelines.kubeflow.org/v2beta1
 kind: PipelineVersion
 metadata:
-  name: train-flights-late-6fe0e95f2ad6
+  name: train-flights-late-dd0dde028da5
   namespace: kubeflow
 spec:
   description: Trains flights-late
-  displayName: train-flights-late-6fe0e95f2ad6
+  displayName: train-flights-late-dd0dde028da5
   pipelineName: train-flights-late
   pipelineSpec:
     components:
@@ -1013,7 +1013,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.5
@@ -1048,7 +1048,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1086,7 +1086,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1123,7 +1123,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1177,7 +1177,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1218,7 +1218,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 1.0
               cpuRequest: 0.1
@@ -1257,7 +1257,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25
@@ -1295,7 +1295,7 @@ spec:
               value: /tmp
             - name: OMP_WAIT_POLICY
               value: passive
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 4.0
               cpuRequest: 1.0
@@ -1337,7 +1337,7 @@ spec:
             env:
             - name: HOME
               value: /tmp
-            image: sluice-components:0.4.0
+            image: sluice-components:0.5.0
             resources:
               cpuLimit: 2.0
               cpuRequest: 0.25

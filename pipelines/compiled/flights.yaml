@@ -1016,7 +1016,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.5
@@ -1052,7 +1052,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1091,7 +1091,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1130,7 +1130,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1188,7 +1188,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1232,7 +1232,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 1.0
           cpuRequest: 0.1
@@ -1273,7 +1273,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25
@@ -1312,7 +1312,7 @@ deploymentSpec:
           value: /tmp
         - name: OMP_WAIT_POLICY
           value: passive
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 4.0
           cpuRequest: 1.0
@@ -1356,7 +1356,7 @@ deploymentSpec:
         env:
         - name: HOME
           value: /tmp
-        image: sluice-components:0.4.0
+        image: sluice-components:0.5.0
         resources:
           cpuLimit: 2.0
           cpuRequest: 0.25

@@ -1,4 +1,4 @@
-"""Everything that 0.4.0 (commit 093ff8c80) and 0.5.0 stored opens whole, and work continues from it.
+"""All that 0.4.0 (commit 093ff8c80) and 0.5.0 stored opens whole, and work continues from it.
 
 `tools/record_state.py` wrote the archives. Never record one again to make these tests pass.
 """

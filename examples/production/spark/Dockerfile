@@ -1,6 +1,6 @@
 # The image for the Connect server and the executors: Sluice's step image, with Java and Spark.
 # Rebuild it whenever the step image changes, because executors must run the same Sluice.
-ARG STEP_IMAGE=sluice-components:0.4.0
+ARG STEP_IMAGE=sluice-components:0.5.0
 
 FROM apache/spark:4.3.0 AS spark
 

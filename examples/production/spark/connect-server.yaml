@@ -76,7 +76,7 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
       containers:
       - name: server
-        image: &image registry.example/sluice-spark:0.4.0
+        image: &image registry.example/sluice-spark:0.5.0
         args:
         - /opt/spark/bin/spark-submit
         - --properties-file=/etc/spark/spark.conf

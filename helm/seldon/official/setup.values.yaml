@@ -27,7 +27,7 @@ serverConfig:
     image:
       registry: docker.io/library
       repository: sluice-serving
-      tag: 0.4.0
+      tag: 0.5.0
       pullPolicy: IfNotPresent
     serverCapabilities: sluice
     # Used by 2.10. One process serves all models.

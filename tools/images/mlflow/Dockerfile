@@ -1,5 +1,5 @@
 # The MLflow server, with PostgreSQL and S3 support. Build from the root of the repository:
-#   docker build -f tools/images/mlflow/Dockerfile --tag sluice-mlflow:0.4.0 .
+#   docker build -f tools/images/mlflow/Dockerfile --tag sluice-mlflow:0.5.0 .
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS uv
@@ -28,7 +28,7 @@ ENV PATH=/opt/sluice/bin:$PATH \
     MLFLOW_SERVER_ENABLE_JOB_EXECUTION=false
 WORKDIR /tmp
 USER 65532:65532
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="sluice-mlflow" \
       org.opencontainers.image.description="The MLflow server, for PostgreSQL and S3" \

@@ -2,5 +2,5 @@
 
 from typing import Final
 
-VERSION: Final = "0.4.0"
+VERSION: Final = "0.5.0"
 """The version of the packages and charts, and the tag of the images."""

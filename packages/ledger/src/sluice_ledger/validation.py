@@ -19,7 +19,7 @@ from pydantic import (
     ValidationError,
 )
 
-from sluice_ledger.batch import OPTIONAL_COLUMN, PredictionColumns, to_columns
+from sluice_ledger.batch import OPTIONAL_COLUMN, to_columns
 from sluice_ledger.blocks import PredictionBlock
 from sluice_ledger.errors import LedgerError, Refusal, RefusedError
 from sluice_ledger.monitoring import (
@@ -344,12 +344,12 @@ def can_keep_blocks(blocks: Sequence[PredictionBlock]) -> bool:
 
 def validate_records(records: Iterable[Kept]) -> tuple[list[Kept], tuple[Refusal, ...]]:
     """Return the valid records, and the reasons for rejecting the others."""
-    listed = list(records)
-    if can_keep_predictions(records if isinstance(records, PredictionColumns) else listed):
-        return listed, ()
+    records = records if isinstance(records, Sequence) else list(records)
+    if can_keep_predictions(records):
+        return list(records), ()
     fit: list[Kept] = []
     refusals = []
-    for index, record in enumerate(listed):
+    for index, record in enumerate(records):
         try:
             _VALIDATORS[type(record)].validate_python(record, from_attributes=True)
         except ValidationError as error:

@@ -40,7 +40,7 @@ def test_the_most_frequent_errors_replace_a_large_confusion_matrix():
     table[2, 1], table[39, 38] = 1, 9
     chart = chart_confusion(CLASSES, table.tolist())
     assert chart.labels == ["kind 39 → kind 38", "kind 02 → kind 01"]
-    assert [one.values for one in chart.series] == [[9, 1]]
+    assert [one.values for one in chart.series] == [[9, 1]]  # noqa: PD011 - not a pandas series
 
 
 def test_long_names_leave_room_for_the_plot():
