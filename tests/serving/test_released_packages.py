@@ -13,12 +13,14 @@ from sluice_package.predictor import load_predictor
 from sluice_package.self_check import predict_values, run_check
 from support.data.archives import extract_archive
 
+RELEASES = ["3f53815", "01d0ac0", "e825806a", "e9cc3a21", "093ff8c80", "0.5.0"]
+
 
 @pytest.mark.filterwarnings("ignore")
 @pytest.mark.parametrize("compiled", [True, False], ids=["compiled", "original"])
-@pytest.mark.parametrize("commit", ["3f53815", "01d0ac0", "e825806a", "e9cc3a21", "093ff8c80"])
-def test_packages_of_a_release_predict_as_before(tmp_path, commit, compiled):
-    extract_archive(Path(__file__).with_name("earlier") / f"packages-{commit}.tar.xz", tmp_path)
+@pytest.mark.parametrize("release", RELEASES)
+def test_packages_of_a_release_predict_as_before(tmp_path, release, compiled):
+    extract_archive(Path(__file__).with_name("earlier") / f"packages-{release}.tar.xz", tmp_path)
     stored = json.loads((tmp_path / "expected.json").read_text())
     assert stored["models"]
     for name, expected in stored["models"].items():

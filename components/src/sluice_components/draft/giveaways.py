@@ -224,8 +224,9 @@ def _part(cells: "pd.Series[Any]", column: ColumnProfile) -> NDArray[np.int64]:
     parts = min(_MOST_PARTS, len(cells) // _LEAST_PER_PART)
     values, codes, counts = np.unique(cells.to_numpy(), return_inverse=True, return_counts=True)
     is_known = ~np.isnan(values)
-    ranks = (counts.cumsum() - (counts - 1) / 2) / max(1, counts[is_known].sum())
-    return np.where(is_known, ranks * parts, parts + 1).astype(np.int64)[codes]
+    ranks = (counts.cumsum() - (counts - 1) / 2) / max(1, int(counts[is_known].sum()))
+    bins: NDArray[np.int64] = np.where(is_known, ranks * parts, parts + 1).astype(np.int64)
+    return bins[codes]
 
 
 def _measure_purity(parts: NDArray[np.int64], classes: NDArray[np.int64]) -> float:
