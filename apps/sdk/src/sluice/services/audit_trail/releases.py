@@ -180,7 +180,7 @@ def _list_attempts(snapshot: Snapshot, history: Sequence[AttemptStatus]) -> Iter
     status = snapshot.status
     for one in history:
         facts = one.to_dict() | {"outcome": show_outcome(one)}
-        yield _to_attempt(one.number, facts["revision"], facts, one.ended_at)
+        yield _to_attempt(one.number, one.revision.to_dict(), facts, one.ended_at)
     if status.candidate and all(one.number != status.attempt for one in history):
         facts = {"cause": status.message, "peakWeight": status.traffic.peak_weight}
         yield _to_attempt(status.attempt, status.candidate.to_dict(), facts, None)

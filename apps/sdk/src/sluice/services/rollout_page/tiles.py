@@ -163,8 +163,8 @@ def list_final_gates(record: AttemptRecord) -> Iterator[GateStatus]:
         is_newer = state is not None and state.seen_at and at and state.seen_at >= at
         if not (saved and (is_newer or saved.get("eHarm") == last.get("eHarm"))):
             # the next attempt started before the evidence was saved
-            kept = {key: saved[key] for key in ("role", "metric", "concern") if key in saved}
-            saved = {**kept, **last}
+            kept = ("role", "metric", "concern")
+            saved = {key: one for key, one in saved.items() if key in kept} | dict(last)
         yield GateStatus.model_validate(saved)
 
 
