@@ -177,7 +177,7 @@ def _render_gates(snapshot: Snapshot) -> RenderableType:
         return Text(f"gates: {names}; not evaluated, because there is no candidate")
     table = _start_table("gate", "role", "verdict", "evidence")
     for gate in snapshot.gates:
-        verdict = Text(gate.verdict, _VERDICT_STYLES[gate.verdict])
+        verdict = Text(gate.verdict, _VERDICT_STYLES.get(gate.verdict, ""))
         if gate.verdict == "Safe" and gate.name in snapshot.wait.awaited_gates:
             verdict = Text("Waiting", "cyan")
         if concern := describe_concern(gate, status.accepted):

@@ -13,6 +13,8 @@ from sluice_core.api.holds import HoldKind, build_change_hold
 from sluice_core.api.server import get_model_uri
 from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.api.status import (
+    MAX_EXPLANATIONS,
+    MAX_NOTIFICATIONS,
     AttemptStatus,
     ConditionStatus,
     FollowUpStatus,
@@ -52,7 +54,15 @@ NOT_RUNNING_TEXT: Final = "Sluice is not running, so no requests are served"
 STOPPED: Final = "Stopped"
 """The phase shown for every deployment while the local installation is not running."""
 ROLES: Final = ("stable", "candidate", "previous", "standby")
+UNKNOWN: Final = "Unknown"
+"""The phase that a list shows for a deployment whose status cannot be read."""
 _NO_STABLE: Final = "NoStableRevision"
+_LOG_LIMITS: Final = {
+    "history": 50,
+    "explanations": MAX_EXPLANATIONS,
+    "notifications": MAX_NOTIFICATIONS,
+}
+"""The schema's limits for lists whose newest entry is last. A newer operator may keep more."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,14 +85,19 @@ class Snapshot:
         Raises:
             DamagedError: The status does not match its schema.
         """
+        stored = dict(status_of(self.body))
+        for name, limit in _LOG_LIMITS.items():
+            if isinstance(entries := stored.get(name), list):
+                stored[name] = entries[-limit:]
         try:
-            return ModelDeploymentStatus.model_validate(status_of(self.body))
+            return ModelDeploymentStatus.model_validate(stored, extra="ignore")
         except ValidationError as error:
             first = error.errors()[0]
             raise DamagedError(
                 f"cannot read the status of {namespace_of(self.body)}/{self.name}"
                 f" ({'.'.join(map(str, first['loc']))}: {first['msg']})",
-                hint="restore it, or delete the status to deploy the current model from scratch",
+                hint="if the operator is newer than this client, upgrade the client. Otherwise,"
+                " restore the status, or delete it to deploy the current model from scratch",
                 code="DamagedStatus",
             ) from error
 

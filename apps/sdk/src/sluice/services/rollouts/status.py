@@ -3,8 +3,9 @@
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 
-from sluice_core.errors import SpecError
+from sluice_core.errors import DamagedError, SpecError
 from sluice_kube.errors import ClusterError, ExternalError
 from sluice_kube.resources import INCIDENT, MODEL_DEPLOYMENT, Object
 from sluice_operator.controller.rollouts import Rollouts
@@ -12,8 +13,9 @@ from sluice_operator.controller.rollouts import Rollouts
 from sluice.services.installation.base_url import find_base_url
 from sluice.services.installation.choice import choose_installation
 from sluice.services.installation.target import Target
+from sluice.services.messages import notices
 from sluice.services.messages.durations import parse_option
-from sluice.services.rollouts.snapshot import Snapshot, is_log_only
+from sluice.services.rollouts.snapshot import UNKNOWN, Snapshot, is_log_only
 
 
 def open_rollouts(target: Target) -> Rollouts:
@@ -34,9 +36,21 @@ def take_snapshot(target: Target, body: Object) -> Snapshot:
 
 
 def list_snapshots(target: Target, rollouts: Rollouts) -> list[Snapshot]:
-    """Read all deployments."""
+    """Read all deployments. One with an unreadable status gets a warning and phase `Unknown`."""
     bodies = rollouts.cluster.list(MODEL_DEPLOYMENT, rollouts.namespace)
-    return [take_snapshot(target, body) for body in bodies]
+    return [_replace_unreadable(take_snapshot(target, body)) for body in bodies]
+
+
+def _replace_unreadable(snapshot: Snapshot) -> Snapshot:
+    try:
+        _ = snapshot.status
+    except DamagedError as error:
+        notices.warn(str(error))
+        body, generation = snapshot.body, snapshot.body["metadata"].get("generation", 0)
+        status = {"phase": UNKNOWN, "message": str(error), "observedGeneration": generation}
+        spec = {**body["spec"], "gates": []}  # they would be shown as not evaluated
+        return replace(snapshot, body={**body, "spec": spec, "status": status})
+    return snapshot
 
 
 def read_snapshot(target: Target, rollouts: Rollouts, name: str) -> Snapshot:
