@@ -28,7 +28,8 @@ def print_impact(impact: Plain) -> None:
     for one in impact["projects"]:
         steps = ((step["name"], step["effect"], step["why"]) for step in one["steps"])
         table = render_table(("step", "effect", "why"), steps)
-        panels.append(TitledPanel(one["file"], Text(f"{one['role']}: {one['why']}"), table))
+        reason = f"{one['role']}: {one['why']}"
+        panels.append(TitledPanel(one["file"], Text(reason), table))
     if impact["models"]:
         table = render_table(("model", "role", "why"), _group_models(impact["models"]))
         panels.append(TitledPanel("models", table))

@@ -4653,6 +4653,7 @@ spec:
                 items:
                   type: string
                   maxLength: 4096
+                maxItems: 100000
               interruption:
                 description: An outage of both revisions that the rollout is waiting out.
                 type: object

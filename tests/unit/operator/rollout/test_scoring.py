@@ -11,7 +11,6 @@ from sluice_core.types import Action, ActionVerb
 from sluice_operator.controller.assessor import track_trade_off
 from sluice_operator.rollout.decide import decide
 from sluice_operator.rollout.findings import lacks_approval
-from sluice_operator.simulation import shadow
 from sluice_operator.simulation.behaviour import Behaviour
 from support.rollout.pairs import (
     ACCURACY,
@@ -178,7 +177,7 @@ def test_an_idle_deployment_saves_its_evidence_rarely():
 def test_the_gates_of_the_next_release_do_not_judge_the_last_promotion(policy, monkeypatch):
     rollout, old, new = promote([0.01] * 3)
     test = serve(rollout, 3).scoring.gates["quality"].state.test
-    monkeypatch.setattr(shadow, "_READY_AT_ONCE", Behaviour(broken="out of memory"))
+    monkeypatch.setattr("shadow_rollout._READY_AT_ONCE", Behaviour(broken="out of memory"))
     rollout.spec = spec(model={"uri": "sim://broken"}, **policy)
     status = rollout.wait(1).wait(60).wait(60).status
     assert (status.phase, status.stable, status.standby) == ("RolledBack", new, old)

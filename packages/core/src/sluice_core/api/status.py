@@ -844,7 +844,7 @@ class RolloutState:
     """Whether the attempt restores an earlier stable revision (Undo), without steps."""
     accepted: Annotated[tuple[Word, ...], Field(max_length=256)] = ()
     """The concerns that a user has accepted in this attempt, each as `GATE/CONCERN`."""
-    new_inputs: tuple[Text, ...] = ()
+    new_inputs: Annotated[tuple[Text, ...], Field(max_length=100_000)] = ()
     """Unaccepted differences, such as `input/visits`, that limit the candidate to mirroring."""
     outages: Count = 0
     """The number of such outages in this attempt."""
