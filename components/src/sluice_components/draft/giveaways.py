@@ -225,8 +225,7 @@ def _part(cells: "pd.Series[Any]", column: ColumnProfile) -> NDArray[np.int64]:
     values, codes, counts = np.unique(cells.to_numpy(), return_inverse=True, return_counts=True)
     is_known = ~np.isnan(values)
     ranks = (counts.cumsum() - (counts - 1) / 2) / max(1, int(counts[is_known].sum()))
-    bins: NDArray[np.int64] = np.where(is_known, ranks * parts, parts + 1).astype(np.int64)
-    return bins[codes]
+    return np.asarray(np.where(is_known, ranks * parts, parts + 1)[codes], dtype=np.int64)
 
 
 def _measure_purity(parts: NDArray[np.int64], classes: NDArray[np.int64]) -> float:
