@@ -90,7 +90,10 @@ def test_the_audit_expects_no_traffic_in_log_only_mode(site):
     gaps = json.loads(run(site, "audit exceptions -o json"))["gaps"]
     assert [one["reason"] for one in gaps] == ["LogOnly"]
     assert "not routed by Sluice" in run(site, "audit request 7")
-    assert "sluice audit export" in run(site, "audit model fraud")
+    assert "use a digest, a revision" in run(site, "audit model fraud")
+    revision = json.loads(run(site, "rollout get fraud -o json"))["stable"]
+    traced = json.loads(run(site, f"audit model {revision} -o json"))["deployments"]
+    assert [one["name"] for one in traced] == ["fraud"]
 
 
 def test_a_draft_names_the_port_that_sluice_listens_on(site, monkeypatch):
