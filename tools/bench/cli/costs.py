@@ -119,14 +119,14 @@ def restore(work: Path, steps: Sequence[partial[None]]) -> None:
     os.chdir(shutil.copytree(saved, work, symlinks=True))
 
 
-def run_case(case: Case, size: int, folder: Path, runs: int, before: Path | None) -> Costs:
+def run_case(case: Case, size: int, folder: Path, runs: int, before: list[Path]) -> Costs:
     """Return the median cost of the script and of each version of the command."""
     steps = [partial(case.base)] if case.base else []
     steps.append(partial(case.prepare, size) if size else partial(case.prepare))
     versions: dict[str, Variables] = {"now": {}}
-    if before:
-        sources = (one for depth in ("*/src", "*/*/src") for one in before.glob(depth))
-        versions["before"] = {"PYTHONPATH": os.pathsep.join(map(str, sources))}
+    for copy in before:
+        sources = (one for depth in ("*/src", "*/*/src") for one in copy.glob(depth))
+        versions[copy.name] = {"PYTHONPATH": os.pathsep.join(map(str, sources))}
     names = ["script", *versions] if case.script else [*versions]
     costs: dict[str, list[tuple[float, float]]] = {name: [] for name in names}
     for name in names * runs:
@@ -163,12 +163,14 @@ def report(title: str, description: str, cases: Mapping[str, Case]) -> int:
     parser = argparse.ArgumentParser(description=description)
     parser.add_argument("cases", nargs="*", metavar="CASE", help=", ".join(cases))
     parser.add_argument("--runs", type=int, default=3, help="runs of each command")
-    parser.add_argument("--before", type=Path, help="also measure this copy of another commit")
+    parser.add_argument(
+        "--before", type=Path, nargs="+", default=[], help="also measure copies of other commits"
+    )
     parser.add_argument("--quick", action="store_true", help="one run of the first case")
     given = parser.parse_args()
     if unknown := set(given.cases) - cases.keys():
         parser.error(f"no such case: {', '.join(sorted(unknown))}")
-    runs, before = 1 if given.quick else given.runs, given.before and given.before.resolve()
+    runs, before = 1 if given.quick else given.runs, [one.resolve() for one in given.before]
     rows, claims = {}, []
     with TemporaryDirectory() as folder:
         for name in given.cases or [*cases][: 1 if given.quick else None]:

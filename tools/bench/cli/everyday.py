@@ -3,7 +3,7 @@
 The cases of `feature_cases.py` also run on ten times the usual input, and must not grow faster than
 it. `costs.py` describes the measurement. All data are synthetic.
 
-Usage: `python tools/bench/cli/everyday.py [CASE ...] [--runs N] [--before FOLDER] [--quick]`;
+Usage: `python tools/bench/cli/everyday.py [CASE ...] [--runs N] [--before FOLDER ...] [--quick]`;
 writes build/bench/everyday.json. It needs Linux.
 """
 
