@@ -25,6 +25,8 @@ LARGE_DECIMAL = r"^[0-9]{1,9}(\.[0-9]{1,6})?$"
 """The non-negative form of `SIGNED_DECIMAL`."""
 DIGEST = r"^(sha256:[0-9a-f]{64})?$"
 URI = r"^([a-z][a-z0-9+.-]*://|models:/)."
+MAX_HISTORY = 50
+"""The most finished attempts that a deployment's status can keep."""
 
 
 def parse_duration(text: Any) -> timedelta:

@@ -14,6 +14,7 @@ from pydantic import AwareDatetime, BeforeValidator, Field
 
 from sluice_core.api.base import StatusModel
 from sluice_core.api.holds import MAX_HOLDS, Hold, ManualPause, Progress, Waiver
+from sluice_core.api.scalars import MAX_HISTORY
 from sluice_core.api.server import Server
 
 _TEXT, _LINE, _WORD = 4096, 512, 128
@@ -952,7 +953,7 @@ class ModelDeploymentStatus(StatusModel, RolloutState, json_schema_extra=_sort_f
     """The effective gates as JSON, while the rollout waits for the monitor to run a backtest."""
     recorded_labels: Count | None = None
     """Recorded rows with a label. Absent if there are none, or personal inputs are withheld."""
-    history: tuple[AttemptStatus, ...] = Field(default=(), max_length=50)
+    history: tuple[AttemptStatus, ...] = Field(default=(), max_length=MAX_HISTORY)
     """Finished attempts, newest last."""
     explanations: tuple[ExplanationStatus, ...] = Field(
         default=(), max_length=MAX_EXPLANATIONS, exclude_if=not_

@@ -32,7 +32,16 @@ from sluice_core.api.metric import Comparison, GateRole, Metric
 from sluice_core.api.monitor import Monitor
 from sluice_core.api.notifications import Notifications
 from sluice_core.api.retraining import Retraining
-from sluice_core.api.scalars import DIGEST, Duration, Name, Percent, Quantity, SecretName, Uri
+from sluice_core.api.scalars import (
+    DIGEST,
+    MAX_HISTORY,
+    Duration,
+    Name,
+    Percent,
+    Quantity,
+    SecretName,
+    Uri,
+)
 from sluice_core.api.server import Baseline, Server, ServerRequest, get_model_uri, is_server_uri
 from sluice_core.api.serving import Access, Autoscaling, Fallback, Outputs, Recording, Stream
 
@@ -506,7 +515,7 @@ class Spec(ApiModel):
     """Time in which a revision must become ready."""
     no_data_limit: Annotated[Duration, Field(ge=timedelta(seconds=10))] = timedelta(minutes=5)
     """Time without data after which a gate's `onNoData` applies."""
-    revision_history_limit: Annotated[int, Field(ge=1, le=50)] = 10
+    revision_history_limit: Annotated[int, Field(ge=1, le=MAX_HISTORY)] = 10
     """Number of finished attempts to keep in the status. The last two promotions always stay."""
 
     @property

@@ -10,6 +10,7 @@ from pydantic import ValidationError
 from sluice_core.api.approval import NO_REJECTION
 from sluice_core.api.backends import BackendType
 from sluice_core.api.holds import HoldKind, build_change_hold
+from sluice_core.api.scalars import MAX_HISTORY
 from sluice_core.api.server import get_model_uri
 from sluice_core.api.serving import STREAM_LAGGING
 from sluice_core.api.status import (
@@ -58,7 +59,7 @@ UNKNOWN: Final = "Unknown"
 """The phase that a list shows for a deployment whose status cannot be read."""
 _NO_STABLE: Final = "NoStableRevision"
 _LOG_LIMITS: Final = {
-    "history": 50,
+    "history": MAX_HISTORY,
     "explanations": MAX_EXPLANATIONS,
     "notifications": MAX_NOTIFICATIONS,
 }
