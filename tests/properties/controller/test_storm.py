@@ -14,6 +14,7 @@ WEATHERS = {
     "killed, refused and late": Weather(
         plan=FaultPlan(kill_at=30, kill=Strike.LATE, before=0.1, after=0.1, late=0.1),
         watch=STALE,
+        killed_again=1,
         calm_after=120,
         longest=900,
     ),
@@ -38,3 +39,4 @@ CASES = [
 def test_no_fault_profile_causes_a_wrong_weight_or_a_stuck_rollout(story, weather, version):
     end = Storm(7, STORIES[story], WEATHERS[weather], version).run()
     assert (end.wrong, end.stuck) == ([], "")
+    assert end.had_rollout

@@ -40,6 +40,7 @@ class Oracle:
     models: dict[str, bool] = field(default_factory=dict)
     """Models, or predictors, that exist, with whether they are ready."""
     uris: dict[str, str] = field(default_factory=dict)
+    saw_rollout: bool = False
 
     def read(self, cluster: MemoryApiServer) -> list[str]:
         """Return a description of every violation."""
@@ -122,6 +123,7 @@ class Oracle:
 
     def _deployment(self, version: int, body: dict[str, Any]) -> None:
         before, self.status = self.status, body.get("status") or {}
+        self.saw_rollout |= bool(self.status.get("stable") and self.status.get("candidate"))
         known = {(past["number"], past["outcome"]) for past in before.get("history", ())}
         for past in self.status.get("history", ()):
             is_first = past["number"] == 1 or past.get("code") == "FirstModel"  # nothing judges it

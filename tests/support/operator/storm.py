@@ -40,6 +40,9 @@ OWN_KINDS = (MODEL_DEPLOYMENT, ROLLOUT_ACTION)
 TICK = timedelta(seconds=1)
 MOST_PASSES = 25
 """Maximum passes of one operator at one instant. More would be a busy loop."""
+BEFORE_RELEASE = 14
+"""A story waits in this second for its first model, which faults delay. Otherwise, its second model
+would replace the first one without a rollout."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +70,8 @@ class Outcome:
 
     wrong: list[str]
     stuck: str
+    had_rollout: bool
+    """Whether a candidate ran next to a stable model."""
     kills: int
     calls: int
     passes: int
@@ -224,7 +229,7 @@ class Storm:
         second = 0
         while second < self.weather.longest:
             self._second(second)
-            second += 1
+            second += not (second == BEFORE_RELEASE and self._is_starting())
             if second > self.weather.calm_after + 30 and not self.pending and not self.unrest():
                 break
         others = frozenset(self.meddled)
@@ -232,11 +237,17 @@ class Storm:
         return Outcome(
             wrong=oracle.read(self.memory),
             stuck=self.unrest(),
+            had_rollout=oracle.saw_rollout,
             kills=self.kills,
             calls=self.calls + sum(one.cluster.calls for one in self.replicas),
             passes=self.passes + sum(one.passes for one in self.replicas),
             seconds=second,
         )
+
+    def _is_starting(self) -> bool:
+        body = self.memory.get(MODEL_DEPLOYMENT, *KEY)
+        phase = body and body.get("status", {}).get("phase", "Pending")
+        return phase in {"Pending", "Initializing"} and self.seconds() < self.weather.longest
 
     def _start(self, plan: FaultPlan) -> None:
         seed = self.chance.randrange(2**32)
