@@ -24,7 +24,6 @@ import psutil
 
 RESULTS = Path(__file__).resolve().parents[3] / "build" / "bench"
 GROWTH = 10
-Variables = Mapping[str, str]
 Costs = dict[str, list[float]]
 """The CPU seconds and MiB of each program."""
 
@@ -40,7 +39,7 @@ class Case:
     limit: float | None = None
     """The target for the ratio of their CPU times."""
     is_repeated: bool = False
-    """Whether a second call is measured. Each version of the code has its own cached steps."""
+    """Whether a second call is measured."""
     size: int = 0
     """The usual size of the input. The case also runs on `GROWTH` times as much."""
     base: Callable[[], None] | None = None
@@ -49,10 +48,10 @@ class Case:
     """Whether `sluice up` serves `churn`. Its processes count, except for their start."""
 
 
-def run(command: str, variables: Variables | None = None) -> tuple[float, float]:
+def run(command: str) -> tuple[float, float]:
     """Run a shell command, and return its CPU seconds and its peak memory in MiB."""
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    environment = {**os.environ, "OMP_NUM_THREADS": "1", "PATH": path, **(variables or {})}
+    environment = {**os.environ, "OMP_NUM_THREADS": "1", "PATH": path}
     with TemporaryFile("w+") as log:
         child = subprocess.Popen(command, shell=True, env=environment, stdout=log, stderr=log)
         _, child.returncode, usage = os.wait4(child.pid, 0)
@@ -73,15 +72,15 @@ def run_python(*arguments: object) -> None:
 
 
 @contextmanager
-def serve(variables: Variables | None = None) -> Iterator[None]:
+def serve() -> Iterator[None]:
     """Run local mode in the current folder, on the free port that the file `port` names."""
     with socket.create_server(("127.0.0.1", 0)) as probe:
         Path("port").write_text(str(probe.getsockname()[1]))
     try:
-        run("sluice up --port $(cat port)", variables)
+        run("sluice up --port $(cat port)")
         yield
     finally:
-        run("sluice down", variables)
+        run("sluice down")
 
 
 def read_services() -> tuple[float, float]:
@@ -94,15 +93,15 @@ def read_services() -> tuple[float, float]:
     return seconds, max(one["memory_info"].rss for one in own) / 2**20
 
 
-def measure(case: Case, variables: Variables) -> tuple[float, float]:
+def measure(case: Case) -> tuple[float, float]:
     """Return the cost of a case's command, including the work that it causes in local mode."""
     if case.is_repeated:
-        run(case.command, variables)
+        run(case.command)
     if not case.is_served:
-        return run(case.command, variables)
-    with serve(variables):
-        run("sluice rollout watch churn", variables)
-        start, own, end = read_services(), run(case.command, variables), read_services()
+        return run(case.command)
+    with serve():
+        run("sluice rollout watch churn")
+        start, own, end = read_services(), run(case.command), read_services()
         return own[0] + end[0] - start[0], max(own[1], end[1])
 
 
@@ -110,7 +109,7 @@ def restore(work: Path, steps: Sequence[partial[None]]) -> None:
     """Enter a folder with the result of these steps. Each runs once, and its result is saved."""
     saved = work.with_name("-".join(f"{step.func.__name__}{step.args}" for step in steps) or "none")
     if not steps:
-        saved.mkdir(exist_ok=True)
+        saved.mkdir(parents=True, exist_ok=True)
     elif not saved.exists():
         restore(work, steps[:-1])
         steps[-1]()
@@ -123,16 +122,17 @@ def run_case(case: Case, size: int, folder: Path, runs: int, before: list[Path])
     """Return the median cost of the script and of each version of the command."""
     steps = [partial(case.base)] if case.base else []
     steps.append(partial(case.prepare, size) if size else partial(case.prepare))
-    versions: dict[str, Variables] = {"now": {}}
+    versions = {"now": ""}
     for copy in before:
         sources = (one for depth in ("*/src", "*/*/src") for one in copy.glob(depth))
-        versions[copy.name] = {"PYTHONPATH": os.pathsep.join(map(str, sources))}
+        versions[copy.name] = os.pathsep.join(map(str, sources))
     names = ["script", *versions] if case.script else [*versions]
     costs: dict[str, list[tuple[float, float]]] = {name: [] for name in names}
     for name in names * runs:
-        restore(folder / "work", steps)
-        is_script = name == "script"
-        costs[name].append(run(python(case.script)) if is_script else measure(case, versions[name]))
+        version = name if name in versions else "now"
+        os.environ["PYTHONPATH"] = versions[version]
+        restore(folder / version / "work", steps)  # older code cannot read a newer project
+        costs[name].append(measure(case) if name in versions else run(python(case.script)))
     return {name: [*map(median, zip(*some, strict=True))] for name, some in costs.items()}
 
 
