@@ -52,7 +52,7 @@ def build_table(kind: str, rows: int, seed: int) -> pa.Table:
     else:
         edges = {"classes": [0], "ten classes": list(range(-4, 5)), "rare class": [5]}[kind]
         values = [np.searchsorted(edges, one) for one in values]
-    days = np.datetime64("2026-03-01") + rng.integers(0, 28, rows)
+    days = np.datetime64("2026-03-01") + rng.integers(0, 28, rows).astype("timedelta64[D]")
     return pa.table([*values, days], names=list(COLUMNS.values()))
 
 
