@@ -40,6 +40,8 @@ from support.ledger.rows import answered, truth
 from support.local.simulated import HEALTHY, NAME, uri
 from support.stored_state import LabelledLaptop, list_losses, open_sqlite, read_ledger
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=["093ff8c80", "0.5.0"])
 def release(request):

@@ -37,6 +37,7 @@ def submit_in_python(home, folder):
     sluice.Client(home=home).import_labels(folder)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("submit", [submit_by_command, submit_in_python])
 def test_memory_does_not_grow_with_the_number_of_files(home, submit):
     def measure(count):
